@@ -1,0 +1,73 @@
+"""Starts real servers for the tests."""
+
+import os
+import random
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+T = TypeVar("T")
+ROOT = Path(__file__).resolve().parents[2]
+MODULE = os.environ.get("REDIS_LOCK_MODULE", str(ROOT / "target/release/libredis_lock.so"))
+PATIENCE_S = 30.0
+
+
+def eventually(what: str, condition: Callable[[], T]) -> T:
+    """Waits until the condition returns a true value, and returns that value."""
+    end = time.monotonic() + PATIENCE_S
+    while not (value := condition()):
+        assert time.monotonic() < end, f"{what}: not within {PATIENCE_S} s"
+        time.sleep(0.002)
+    return value
+
+
+class Server:
+    """A server on loopback. `{port}` in a setting stands for its port."""
+
+    def __init__(self, folder: Path, *settings: str, module: bool = True, sentinel: bool = False) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self.folder = folder
+        self.flags = ["--sentinel"] if sentinel else []
+        lines = ["bind 127.0.0.1", "port {port}"]
+        if not sentinel:
+            lines += ['save ""', "repl-diskless-sync-delay 0"] + [f"loadmodule {MODULE}"] * module
+        for _ in range(10):  # Another program may have the port.
+            self.port = random.randrange(7000, 9000)
+            (folder / "redis.conf").write_text("\n".join([*lines, *settings, ""]).replace("{port}", str(self.port)))
+            if self.start():
+                return
+        raise AssertionError((folder / "log").read_text())
+
+    def start(self) -> bool:
+        """Starts the server, and returns whether it runs."""
+        log = self.folder / "log"
+        command = [os.environ.get("REDIS_SERVER", "redis-server"), str(self.folder / "redis.conf"), *self.flags]
+        with log.open("w") as output:
+            self.process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
+        ready = "Sentinel ID is" if self.flags else "Ready to accept connections"
+        eventually("the server starts", lambda: self.process.poll() is not None or ready in log.read_text())
+        self.client = redis.Redis(
+            "127.0.0.1", self.port, decode_responses=True, protocol=3, retry=Retry(NoBackoff(), 1), socket_timeout=30
+        )
+        return self.process.poll() is None
+
+    def call(self, *words: object) -> Any:
+        return self.client.execute_command(*words)  # type: ignore[no-untyped-call]
+
+    def waiters(self, key: str) -> int:
+        return int(self.call("LOCK.INFO", key)["waiters"])
+
+    def freeze(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self.client.close()
