@@ -1,7 +1,8 @@
 //! Acquires a lock.
 
 use crate::error::{Error, ErrorKind};
-use crate::hold::{Guard, Hold};
+use crate::guard::Guard;
+use crate::hold::Hold;
 use crate::keeper::Keeper;
 use crate::lock::{Lock, Mode};
 use crate::quorum;
@@ -38,13 +39,7 @@ impl Lock {
         async move {
             let guard = acquired.await?;
             let result = guard.run(work(Hold::clone(&guard))).await;
-            match guard.release().await {
-                Err(error) if error.kind() == ErrorKind::Lost && result.is_ok() => {
-                    Err(error.into())
-                }
-                // Ignore a failed release, because the lock ends when its lease expires.
-                _ => result,
-            }
+            guard.finish(result).await
         }
     }
 
@@ -89,6 +84,16 @@ impl Lock {
         }
         if self.mode == Mode::Limit(0) {
             return invalid("the limit must be at least 1".to_owned());
+        }
+        if let Some(key) = self.keys.iter().find(|key| self.enclosing.contains(key)) {
+            let text = format!("this work already holds the lock {}", key.escape_ascii());
+            return Err(Error::new(ErrorKind::Nested, text));
+        }
+        if self.is_session && !self.at_least.is_zero() {
+            return invalid("use either `session` or `at_least`".to_owned());
+        }
+        if self.is_session && self.client.servers().is_managed() {
+            return invalid("`session` needs its own connection, so use Client::open".to_owned());
         }
         let is_plain = self.mode == Mode::Exclusive
             && self.cooldown.is_zero()

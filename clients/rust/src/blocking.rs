@@ -1,6 +1,6 @@
 //! Locks for programs without an async runtime.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::hold::Hold;
 use crate::lock::Lock;
 use redis::{Cmd, FromRedisValue};
@@ -17,8 +17,8 @@ impl Lock {
     /// Waits for the lock, runs `work` on this thread, and releases the lock.
     ///
     /// A lost lock does not interrupt `work`, so `work` should call [`Hold::is_lost`] between its
-    /// steps. If the lock was lost, `run_blocking` returns [`ErrorKind::Lost`] after `work` has
-    /// completed.
+    /// steps. If the lock was lost, `run_blocking` returns [`Lost`](crate::ErrorKind::Lost)
+    /// after `work` has completed.
     ///
     /// # Panics
     ///
@@ -29,10 +29,7 @@ impl Lock {
     ) -> Result<T, E> {
         let guard = RUNTIME.block_on(self.acquire())?;
         let result = work(&guard);
-        match RUNTIME.block_on(guard.release()) {
-            Err(error) if error.kind() == ErrorKind::Lost && result.is_ok() => Err(error.into()),
-            _ => result,
-        }
+        RUNTIME.block_on(guard.finish(result))
     }
 }
 

@@ -13,8 +13,14 @@ use std::sync::{Arc, Mutex};
 /// A client for one server, a replicated master, a cluster, or a quorum of servers. Clones share
 /// their connections.
 ///
-/// Every lock that a program holds or waits for uses its own connection. A client for a quorum uses
-/// one connection per server for all its locks.
+/// All held locks share one connection per server. A lock that the program waits for, and a lock with
+/// [`session`](crate::Lock::session), has its own connection.
+///
+/// ```
+/// let locks = redis_lock_client::Client::open("redis://127.0.0.1/")?;
+/// let seat = locks.lock("seat:42");
+/// # Ok::<_, redis_lock_client::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
@@ -77,6 +83,16 @@ impl Client {
             1..=64 => Ok(Self::new(Topology::Quorum(nodes))),
             _ => Err(Error::new(ErrorKind::InvalidInput, "a quorum has from 1 to 64 servers")),
         }
+    }
+
+    /// Creates a client that opens no connections, but uses the program's connection manager.
+    ///
+    /// Prefer [`Client::open`], because a manager has limits. Each waiter and each holder asks the
+    /// server every 50 ms. [`session`](crate::Lock::session) is not available. A manager stops with
+    /// its runtime, so release all locks before `main` ends.
+    #[cfg(feature = "connection-manager")]
+    pub fn from_manager(manager: redis::aio::ConnectionManager) -> Self {
+        Self::new(Topology::Manager(manager))
     }
 
     fn new(topology: Topology) -> Self {

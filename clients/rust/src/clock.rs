@@ -57,3 +57,8 @@ pub(crate) async fn sleep_until(end: BootTime) {
         tokio::time::sleep(left.min(MAX_SLEEP)).await;
     }
 }
+
+/// Returns a time in the unit of the server.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2)
+}

@@ -1,5 +1,6 @@
 //! A connection on which the server reports when another client changes a lock.
 
+use crate::alarms::Alarms;
 use crate::error::{Error, ErrorKind};
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::io::tcp::socket2::TcpKeepalive;
@@ -7,8 +8,9 @@ use redis::{
     AsyncConnectionConfig, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo,
     ProtocolVersion, PushInfo, PushKind, RedisResult, Value,
 };
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::watch;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -16,26 +18,36 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// the crash within 20 seconds.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// A connection to one server, used for one lock or one command at a time.
+/// A connection to one server. Clones use the same socket.
+#[derive(Clone)]
 pub(crate) struct Connection {
     pub server: ConnectionInfo,
     /// Whether to send ASKING before each command. ASKING makes a cluster node accept a command for
     /// a slot that the node is still importing.
     pub asking: bool,
+    /// Whether all holds on the server use this connection, so that no command may block it.
+    pub is_shared: bool,
     /// The tokio runtime whose task reads from the connection.
     pub runtime: tokio::runtime::Id,
     redis: MultiplexedConnection,
-    pushes: UnboundedReceiver<PushInfo>,
+    is_broken: watch::Receiver<bool>,
 }
 
 impl Connection {
-    pub async fn open(server: &ConnectionInfo) -> Result<Self, Error> {
-        let (sender, pushes) = unbounded_channel();
-        let config = AsyncConnectionConfig::new().set_push_sender(sender);
+    pub async fn open(server: &ConnectionInfo, alarms: Arc<Alarms>) -> Result<Self, Error> {
+        let (broken, is_broken) = watch::channel(false);
+        let config = AsyncConnectionConfig::new().set_push_sender(move |push: PushInfo| {
+            match push.kind {
+                PushKind::Invalidate => alarms.ring(&push.data),
+                PushKind::Disconnection => _ = broken.send(true),
+                _ => {}
+            }
+            Ok::<_, ()>(())
+        });
         let opened = async {
             let mut redis = connect(server, config).await?;
             let mut tracking = redis::cmd("CLIENT");
-            tracking.arg("TRACKING").arg("ON").arg("NOLOOP");
+            tracking.arg("TRACKING").arg("ON");
             // If the server rejects CLIENT TRACKING, a holder notices a lost lock only when it next
             // extends the lease.
             redis.send_packed_command(&tracking).await?;
@@ -44,61 +56,65 @@ impl Connection {
         match tokio::time::timeout(CONNECT_TIMEOUT, opened).await {
             Ok(Ok(redis)) => {
                 let runtime = tokio::runtime::Handle::current().id();
-                Ok(Self { server: server.clone(), asking: false, runtime, redis, pushes })
+                Ok(Self {
+                    server: server.clone(),
+                    asking: false,
+                    is_shared: false,
+                    runtime,
+                    redis,
+                    is_broken,
+                })
             }
             Ok(Err(error)) => Err(Error::from_redis(server.addr().to_string(), error)),
             Err(_) => Err(Error::no_reply(&server.addr().to_string(), CONNECT_TIMEOUT)),
         }
     }
 
-    /// Sends the commands in one pipeline, and returns the reply to the first command.
+    /// Sends the command, and returns the reply.
     pub async fn call<T: FromRedisValue>(
         &mut self,
-        commands: &[Cmd],
+        command: &Cmd,
         timeout: Duration,
     ) -> Result<T, Error> {
-        let reply = tokio::time::timeout(timeout, self.send(commands)).await;
         let name = self.server.addr().to_string();
-        let reply = reply.map_err(|_| Error::no_reply(&name, timeout))?;
-        let reply = reply.and_then(|value| Ok(T::from_redis_value(value)?));
-        reply.map_err(|error| Error::from_redis(name, error))
+        reply_of(&name, timeout, self.send(command)).await
     }
 
-    /// Sends the commands. If `asking` is set, sends only the first command, because ASKING applies
-    /// to a single command.
-    async fn send(&mut self, commands: &[Cmd]) -> RedisResult<Value> {
+    async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
         let mut pipeline = redis::pipe();
         if self.asking {
-            pipeline.cmd("ASKING").add_command(commands[0].clone());
-        } else {
-            commands.iter().for_each(|command| _ = pipeline.add_command(command.clone()));
+            pipeline.cmd("ASKING");
         }
+        pipeline.add_command(command.clone());
         let replies = self.redis.req_packed_commands(&pipeline, 0, pipeline.len()).await?;
         let reply = replies.into_iter().nth(usize::from(self.asking));
         reply.unwrap_or(Value::Nil).extract_error()
     }
 
-    /// Waits until another client changes a key that this connection has read, or until the
-    /// connection breaks. Returns whether the connection is still open.
-    pub async fn changed(&mut self) -> bool {
-        loop {
-            match self.pushes.recv().await.map(|push| push.kind) {
-                None | Some(PushKind::Disconnection) => return false,
-                Some(PushKind::Invalidate) => return true,
-                Some(_) => {}
-            }
-        }
+    /// Waits until the connection breaks.
+    pub async fn broken(&mut self) {
+        let _ = self.is_broken.changed().await;
     }
 
-    /// Returns whether the connection is open. Discards notifications that have already arrived.
-    pub fn is_open(&mut self) -> bool {
-        while let Ok(push) = self.pushes.try_recv() {
-            if push.kind == PushKind::Disconnection {
-                return false;
-            }
-        }
-        !self.pushes.is_closed()
+    pub fn is_open(&self) -> bool {
+        matches!(self.is_broken.has_changed(), Ok(false))
     }
+
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        self.is_broken.same_channel(&other.is_broken)
+    }
+}
+
+/// Waits for the reply of the server with this name, and converts it.
+pub(crate) async fn reply_of<T: FromRedisValue>(
+    name: &str,
+    timeout: Duration,
+    reply: impl Future<Output = RedisResult<Value>>,
+) -> Result<T, Error> {
+    let reply = tokio::time::timeout(timeout, reply).await;
+    let reply = reply.map_err(|_| Error::no_reply(name, timeout))?;
+    let reply = reply.and_then(|value| Ok(T::from_redis_value(value)?));
+    reply.map_err(|error| Error::from_redis(name, error))
 }
 
 /// Opens a connection that waits for replies without a time limit.

@@ -5,6 +5,15 @@ use std::fmt;
 use std::time::Duration;
 
 /// An error, and the server that caused it.
+///
+/// ```no_run
+/// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+/// if let Err(error) = locks.lock("seat:42").try_acquire().await {
+///     eprintln!("{:?} from {:?}: {error}", error.kind(), error.server());
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Error {
     kind: ErrorKind,
@@ -14,6 +23,16 @@ pub struct Error {
 }
 
 /// The kinds of errors.
+///
+/// ```no_run
+/// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+/// use redis_lock_client::ErrorKind;
+/// match locks.lock("report").try_acquire().await {
+///     Err(error) if error.kind() == ErrorKind::NotAcquired => Ok(()), // another host does it
+///     acquired => acquired?.release().await,
+/// }
+/// # }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -39,6 +58,9 @@ pub enum ErrorKind {
     Refused,
     /// An argument is invalid. The client sent no request.
     InvalidInput,
+    /// The work of a lock has requested the same key again, so it would wait for itself. The outer
+    /// lock is still held.
+    Nested,
 }
 
 /// The codes of server errors after which a retry can succeed.
@@ -63,6 +85,25 @@ impl Error {
     pub(crate) fn no_reply(server: &str, timeout: Duration) -> Self {
         let message = format!("no reply within {timeout:?}");
         Self { server: Some(server.to_owned()), ..Self::new(ErrorKind::Unavailable, message) }
+    }
+
+    pub(crate) fn no_server() -> Self {
+        Self::new(ErrorKind::Unavailable, "no server replied in time")
+    }
+
+    /// Returns whether the key contains another value than a lock, such as the string of `SET NX`.
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.code() == Some("WRONGTYPE")
+    }
+
+    /// Explains an error of LOCK.ACQUIRE.
+    pub(crate) fn of_acquire(mut self) -> Self {
+        if self.is_foreign() {
+            self.kind = ErrorKind::NotAcquired;
+            self.message =
+                "the key is held by a client of another kind (WRONGTYPE): try again".into();
+        }
+        self
     }
 
     /// Converts an error of the `redis` crate.

@@ -1,44 +1,90 @@
 //! A lock that is held.
 
-use crate::client::Client;
+use crate::clock::{BootTime, millis};
 use crate::error::{Error, ErrorKind};
 use crate::link::Link;
+use crate::lock::Lock;
 use crate::owner::Owner;
 use crate::token::Token;
 use crate::validity::{Loss, Validity};
 use redis::{Arg, Cmd, FromRedisValue};
 use std::future::{Future, poll_fn};
-use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
-/// A lock that this client has acquired. [`Lock::run`](crate::Lock::run) passes it to the work.
+/// A lock that this client has acquired. [`Lock::run`] passes it to the work.
 /// Clones refer to the same hold.
+///
+/// ```no_run
+/// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+/// # use redis_lock_client::{Hold, redis};
+/// let book = redis::Cmd::set("seat:42:guest", "alice");
+/// locks.lock("seat:42").run(async |hold: Hold| hold.guard(&book).await).await
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Hold(Arc<State>);
 
 #[derive(Debug)]
 struct State {
-    client: Client,
-    key: Vec<u8>,
+    lock: Lock,
+    granted: BootTime,
     owner: Owner,
     token: Token,
     validity: Validity,
 }
 
 impl Hold {
-    pub(crate) fn new(
-        client: &Client,
-        key: &[u8],
-        owner: &Owner,
-        token: Token,
-        validity: Validity,
-    ) -> Self {
-        let (client, key, owner) = (client.clone(), key.to_vec(), owner.clone());
-        Self(Arc::new(State { client, key, owner, token, validity }))
+    pub(crate) fn new(lock: &Lock, owner: &Owner, token: Token, validity: Validity) -> Self {
+        let (lock, owner) = (lock.clone(), owner.clone());
+        Self(Arc::new(State { lock, granted: BootTime::now(), owner, token, validity }))
+    }
+
+    /// Returns how much longer the lock must stay held after the work ([`Lock::at_least`]).
+    pub(crate) fn rest(&self) -> Option<Duration> {
+        let is_lost = self.0.validity.loss().is_some_and(|loss| loss != Loss::Released);
+        Some((self.0.granted + self.0.lock.at_least).left()).filter(|it| !it.is_zero() && !is_lost)
+    }
+
+    /// Creates the command that follows the work.
+    pub(crate) fn last_command(&self) -> Cmd {
+        let State { lock, owner, token, .. } = &*self.0;
+        let mut command = match self.rest() {
+            Some(rest) => {
+                lock.command("EXTEND", owner).arg(millis(rest) + 1).arg("EXACT").to_owned()
+            }
+            None => lock.command("RELEASE", owner),
+        };
+        // The servers of a quorum can have different tokens.
+        if lock.client.nodes().is_none() {
+            command.arg("TOKEN").arg(token);
+        }
+        command
+    }
+
+    /// Creates a further lock for the same unit of work. It has the owner of this hold, so a
+    /// deadlock returns [`ErrorKind::Deadlock`] at once. A quorum finds no deadlocks. A key that
+    /// this hold or an enclosing one has locked returns [`ErrorKind::Nested`].
+    ///
+    /// ```no_run
+    /// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+    /// let order = locks.lock("order:7").acquire().await?;
+    /// let seat = order.lock("seat:42").acquire().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn lock(&self, key: impl AsRef<[u8]>) -> Lock {
+        self.locks([key])
+    }
+
+    /// Works like [`Hold::lock`], but for several keys.
+    pub fn locks<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Lock {
+        let outer = &self.0.lock;
+        let mut lock = outer.client.locks(keys);
+        lock.enclosing = [&outer.enclosing[..], &outer.keys].concat();
+        if outer.client.nodes().is_some() { lock } else { lock.owner(&self.0.owner) }
     }
 
     pub(crate) fn validity(&self) -> &Validity {
@@ -81,7 +127,7 @@ impl Hold {
     /// may not have executed the command.
     pub async fn guard<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
         let mut guard = redis::cmd("LOCK.GUARD");
-        guard.arg(&self.0.key).arg(self.0.token);
+        guard.arg(&self.0.lock.keys[0]).arg(self.0.token);
         for argument in command.args_iter() {
             match argument {
                 Arg::Simple(argument) => guard.arg(argument),
@@ -94,9 +140,8 @@ impl Hold {
         if let Some(loss) = self.0.validity.loss() {
             return Err(lost(loss));
         }
-        let mut link = Link::new(&self.0.client, &self.0.key);
+        let mut link = Link::new(&self.0.lock.client, &self.0.lock.keys[0]);
         // The future of `Link::call` is large, so it is stored on the heap.
-        let guard = [guard];
         let call = Box::pin(link.call(&guard, Duration::MAX));
         // If the lock is lost, wait one more second for the reply, which tells whether the server
         // executed the command.
@@ -167,45 +212,4 @@ pub(crate) fn lost(loss: Loss) -> Error {
         Loss::Ended => "it expired on the server, or somebody broke it",
     };
     Error::new(ErrorKind::Lost, format!("the lock is lost: {reason}"))
-}
-
-/// A lock that is held until this value is released or dropped.
-///
-/// Dropping the guard releases the lock in the background. If `main` ends before the lock is
-/// released, the lock stays held until its lease expires. Prefer [`Guard::release`], which waits
-/// for the server's reply.
-#[derive(Debug)]
-#[must_use = "dropping this value releases the lock"]
-pub struct Guard {
-    hold: Hold,
-    release: oneshot::Sender<ReleaseReply>,
-}
-
-/// The channel that tells the caller of [`Guard::release`] whether the release succeeded.
-pub(crate) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
-
-impl Guard {
-    /// Creates a guard, and a receiver that tells the background task when to release the lock.
-    pub(crate) fn new(hold: Hold) -> (Self, oneshot::Receiver<ReleaseReply>) {
-        let (release, released) = oneshot::channel();
-        (Self { hold, release }, released)
-    }
-
-    /// Releases the lock. Returns [`ErrorKind::Lost`] if the lock was already lost. If the server
-    /// does not reply, `release` returns [`ErrorKind::Unavailable`], and the lock ends at the
-    /// latest when its lease expires.
-    pub async fn release(self) -> Result<(), Error> {
-        let (reply, result) = oneshot::channel();
-        let stopped = || Error::new(ErrorKind::Unavailable, "the runtime has shut down");
-        self.release.send(reply).map_err(|_| stopped())?;
-        result.await.unwrap_or_else(|_| Err(stopped()))
-    }
-}
-
-impl Deref for Guard {
-    type Target = Hold;
-
-    fn deref(&self) -> &Hold {
-        &self.hold
-    }
 }

@@ -28,9 +28,8 @@
 //! The client treats a lease that it requested at time `t` as valid until
 //! `t + ttl - (ttl / 100 + 2 ms)`, which includes a safety margin for clock differences. The client
 //! measures leases with a clock that keeps running while the machine is suspended. If somebody
-//! breaks an exclusive lock, for example with DEL, the server notifies the holder at once. When a
-//! shared or limited lock is broken, the server does not notify its holders. Each time a third of
-//! the ttl has passed, the client extends the lease, and the reply shows whether the lock is lost.
+//! breaks a lock, for example with DEL, the server notifies the holder at once. A holder on a quorum
+//! notices it when it extends the lease, which happens each time a third of the ttl has passed.
 //!
 //! # Features
 //!
@@ -40,19 +39,23 @@
 //!   of the operating system. To trust another certificate, build a [`redis::Client`] with it, and
 //!   pass the `ConnectionInfo` of that client to [`Client::open`].
 //! - `blocking` adds `Lock::run_blocking`, for programs without an async runtime.
+//! - `connection-manager` adds `Client::from_manager`.
 //!
 //! The crate needs a [`tokio`] runtime with time and I/O enabled.
 
 #![forbid(unsafe_code)]
 
 mod acquire;
+mod alarms;
 #[cfg(feature = "blocking")]
 mod blocking;
+mod claim;
 mod client;
 mod clock;
 mod cluster;
 mod connection;
 mod error;
+mod guard;
 mod hold;
 mod keeper;
 mod link;
@@ -68,7 +71,8 @@ mod validity;
 
 pub use client::Client;
 pub use error::{Error, ErrorKind};
-pub use hold::{Guard, Hold};
+pub use guard::Guard;
+pub use hold::Hold;
 pub use lock::Lock;
 pub use owner::Owner;
 pub use redis;

@@ -16,16 +16,39 @@ pub(crate) struct Link {
     /// Whether the server releases the lock when this connection closes (`SESSION`). The client
     /// keeps the connection of a `SESSION` lock open even if a reply is late.
     pub is_session: bool,
+    is_shared: bool,
 }
 
 impl Link {
     pub fn new(client: &Client, key: &[u8]) -> Self {
-        Self { client: client.clone(), key: key.to_vec(), connection: None, is_session: false }
+        Self {
+            client: client.clone(),
+            key: key.to_vec(),
+            connection: None,
+            is_session: false,
+            is_shared: false,
+        }
     }
 
-    /// Returns whether the connection is open. Discards notifications that have already arrived.
-    pub fn is_open(&mut self) -> bool {
-        self.connection.as_mut().is_some_and(Connection::is_open)
+    /// Returns whether the next command uses the same connection as the last one.
+    pub fn is_open(&self) -> bool {
+        let is_managed = self.client.servers().is_managed();
+        is_managed || self.connection.as_ref().is_some_and(Connection::is_open)
+    }
+
+    /// Uses the shared connection from now on, unless the lock ends with its connection.
+    pub fn share(&mut self) {
+        if !self.is_shared && !self.is_session {
+            self.is_shared = true;
+            self.give_back();
+        }
+    }
+
+    /// Lets another lock reuse the connection.
+    fn give_back(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            self.client.servers().pool.give_back(connection);
+        }
     }
 
     pub fn close(&mut self) {
@@ -40,22 +63,27 @@ impl Link {
     /// Returns the connection, and opens it if necessary.
     async fn open(&mut self) -> Result<&mut Connection, Error> {
         if self.connection.is_none() {
-            self.connection = Some(self.client.servers().connect(&self.key).await?);
+            self.connection = Some(self.client.servers().connect(&self.key, self.is_shared).await?);
         }
         Ok(self.connection.as_mut().expect("it was opened above"))
     }
 
-    /// Sends the commands in one pipeline, and returns the reply to the first command. Repeats the
-    /// commands only after a redirection.
+    /// Sends the command, and returns the reply. Repeats it only after a redirection.
     pub async fn call<T: FromRedisValue>(
         &mut self,
-        commands: &[Cmd],
+        command: &Cmd,
         timeout: Duration,
     ) -> Result<T, Error> {
         let (client, key) = (self.client.clone(), self.key.clone());
         let servers = client.servers();
+        #[cfg(feature = "connection-manager")]
+        if let crate::servers::Topology::Manager(manager) = &servers.topology {
+            let mut manager = manager.clone();
+            let reply = command.query_async(&mut manager);
+            return crate::connection::reply_of("connection manager", timeout, reply).await;
+        }
         let connection = self.open().await?;
-        let reply = servers.call(connection, &key, commands, timeout).await;
+        let reply = servers.call(connection, &key, command, timeout).await;
         if let Err(error) = &reply
             && error.kind() == ErrorKind::Unavailable
             && !self.survives(error)
@@ -82,41 +110,37 @@ impl Link {
     /// [`ErrorKind::Unavailable`] if the key moves to another server during the wait.
     pub async fn wait<T: FromRedisValue>(
         &mut self,
-        commands: &[Cmd],
+        command: &Cmd,
         timeout: Duration,
     ) -> Result<T, Error> {
         if self.client.servers().is_single() {
-            return self.call(commands, timeout).await;
+            return self.call(command, timeout).await;
         }
         // Send LOCK.FENCE first to find the server that stores the key.
         let fence = redis::cmd("LOCK.FENCE").arg(&self.key).to_owned();
-        let _ = self.call::<redis::Value>(&[fence], CHECK_INTERVAL).await;
+        let _ = self.call::<redis::Value>(&fence, CHECK_INTERVAL).await;
         let from = self.open().await?.server.clone();
         let (client, key) = (self.client.clone(), self.key.clone());
         tokio::select! {
-            reply = self.call(commands, timeout) => return reply,
+            reply = self.call(command, timeout) => return reply,
             () = client.servers().moved(&key, &from) => {}
         }
         self.close();
         Err(Error::new(ErrorKind::Unavailable, "another server has the lock now"))
     }
 
-    /// Waits until another client changes the key, or the connection breaks.
-    pub async fn changed(&mut self) {
-        let Some(connection) = &mut self.connection else {
-            return std::future::pending().await;
-        };
-        if !connection.changed().await {
-            self.close();
+    /// Waits until the connection breaks.
+    pub async fn broken(&mut self) {
+        match &mut self.connection {
+            Some(connection) => connection.broken().await,
+            None => std::future::pending().await,
         }
+        self.close();
     }
 }
 
-/// Lets another lock reuse the connection.
 impl Drop for Link {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take() {
-            self.client.servers().pool.give_back(connection);
-        }
+        self.give_back();
     }
 }

@@ -2,10 +2,21 @@
 
 use crate::client::Client;
 use crate::owner::Owner;
+use redis::Cmd;
 use std::time::Duration;
+
+/// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
+pub(crate) const CANCEL_MS: u64 = 10_000;
 
 /// The name and the settings of a lock. One `Lock` can be used for many requests, even concurrent
 /// ones.
+///
+/// ```no_run
+/// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+/// let printers = locks.lock("printers").limit(3).wait(std::time::Duration::from_secs(5));
+/// printers.run(async |hold| Ok(println!("{} prints", hold.owner()))).await
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use = "a lock does nothing until it is acquired"]
 pub struct Lock {
@@ -17,6 +28,10 @@ pub struct Lock {
     pub(crate) mode: Mode,
     pub(crate) cooldown: Duration,
     pub(crate) is_session: bool,
+    pub(crate) at_least: Duration,
+    name: Option<String>,
+    /// The keys of the holds from which this lock was made.
+    pub(crate) enclosing: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +66,9 @@ impl Lock {
             mode: Mode::Exclusive,
             cooldown: Duration::ZERO,
             is_session: false,
+            at_least: Duration::ZERO,
+            name: None,
+            enclosing: Vec::new(),
         }
     }
 
@@ -95,6 +113,20 @@ impl Lock {
         self
     }
 
+    /// Keeps the lock until `time` after the grant, even if the work ends earlier. A short job then
+    /// does not run again on a host whose timer is late. If `time` is above the server's
+    /// `redislock.max-ttl-ms`, the release returns [`Refused`](crate::ErrorKind::Refused).
+    pub fn at_least(mut self, time: Duration) -> Self {
+        self.at_least = time;
+        self
+    }
+
+    /// Sets the name that each new owner contains. The default is the name of the program.
+    pub fn name(mut self, name: &str) -> Self {
+        self.name = Some(name.to_owned());
+        self
+    }
+
     /// Sets the owner. By default, every acquisition uses a new owner name, which contains the name
     /// of the program.
     ///
@@ -105,5 +137,27 @@ impl Lock {
     pub fn owner(mut self, owner: &Owner) -> Self {
         self.owner = Some(owner.clone());
         self
+    }
+
+    /// Returns the owner for the next request.
+    pub(crate) fn next_owner(&self) -> Owner {
+        self.owner.clone().or_else(|| self.name.as_deref().map(Owner::new)).unwrap_or_default()
+    }
+
+    /// Creates a command for the keys of the lock, such as `LOCK.RELEASE` for one key, or
+    /// `LOCK.MRELEASE` for several keys.
+    pub(crate) fn command(&self, name: &str, owner: &Owner) -> Cmd {
+        let mut command = Cmd::new();
+        match self.keys.len() {
+            1 => command.arg(format!("LOCK.{name}")),
+            count => command.arg(format!("LOCK.M{name}")).arg(count),
+        };
+        command.arg(&self.keys).arg(owner);
+        command
+    }
+
+    /// Creates the command that ends a wait, even if the request has not arrived yet.
+    pub(crate) fn cancel_command(&self, owner: &Owner) -> Cmd {
+        self.command("RELEASE", owner).arg("CANCEL").arg(CANCEL_MS).to_owned()
     }
 }

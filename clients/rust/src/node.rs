@@ -25,7 +25,7 @@ const MAX_RUNTIMES: usize = 100;
 
 /// One server of a quorum, with one connection that all locks share.
 pub(crate) struct Node {
-    server: ConnectionInfo,
+    pub server: ConnectionInfo,
     /// Each tokio runtime has its own connection, because an idle runtime reads no replies.
     slots: std::sync::Mutex<HashMap<runtime::Id, Arc<Mutex<Slot>>>>,
     has_connected: AtomicBool,

@@ -15,6 +15,11 @@ static PROGRAM: LazyLock<String> = LazyLock::new(|| {
 
 /// The name of one unit of work, such as `web-3:4711:booking:7c1e09ab5d20f3e8`. `LOCK.INFO` shows
 /// the owner, so that you can find out who holds a lock.
+///
+/// ```
+/// let owner = redis_lock_client::Owner::new("booking");
+/// assert!(owner.as_str().contains(":booking:"));
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owner(Arc<str>);
 

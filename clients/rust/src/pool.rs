@@ -1,19 +1,31 @@
-//! Keeps idle connections, so that the next request can reuse them.
+//! Keeps the connections of a client: idle ones for requests that may block, and one for each server
+//! that all holds share.
 
+use crate::alarms::Alarms;
+use crate::clock::BootTime;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::mutex::lock;
 use redis::ConnectionInfo;
-use std::sync::Mutex;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::runtime::Handle;
+use std::sync::{Arc, Mutex};
+use tokio::runtime::{Handle, Id};
 
 /// The maximum number of idle connections that a client keeps open.
 const MAX_IDLE: usize = 16;
+/// The number of shared connections above which the client forgets them, because most of their
+/// runtimes have ended. Holds keep the connections that they use.
+const MAX_SHARED: usize = 100;
+
+/// The result of the latest attempt to open a shared connection, and when the attempt ended.
+type Shared = Arc<tokio::sync::Mutex<Option<(BootTime, Result<Connection, Error>)>>>;
 
 #[derive(Default)]
 pub(crate) struct Pool {
     idle: Mutex<Vec<Connection>>,
+    shared: Mutex<HashMap<(String, Id), Shared>>,
+    pub alarms: Arc<Alarms>,
     has_connected: AtomicBool,
 }
 
@@ -35,9 +47,9 @@ impl Pool {
                     .rposition(|it| it.server.addr() == server.addr() && it.runtime == runtime);
                 at.map(|at| idle.remove(at))
             };
-            let Some(mut connection) = unused else {
+            let Some(connection) = unused else {
                 // The future of `Connection::open` is large, so it is stored on the heap.
-                let opened = Box::pin(Connection::open(server)).await?;
+                let opened = Box::pin(Connection::open(server, Arc::clone(&self.alarms))).await?;
                 self.has_connected.store(true, Ordering::Relaxed);
                 return Ok(opened);
             };
@@ -47,9 +59,39 @@ impl Pool {
         }
     }
 
+    /// Returns the connection that all holds on this server share.
+    async fn share(&self, server: &ConnectionInfo) -> Result<Connection, Error> {
+        let asked = BootTime::now();
+        let shared = self.shared(server, Handle::current().id());
+        let mut latest = shared.lock().await;
+        match &*latest {
+            Some((_, Ok(connection))) if connection.is_open() => Ok(connection.clone()),
+            // Another task has tried to connect while this task waited for the mutex.
+            Some((ended, Err(error))) if *ended >= asked => Err(error.clone()),
+            _ => {
+                let mut opened = self.lend(server).await;
+                opened.iter_mut().for_each(|connection| connection.is_shared = true);
+                latest.insert((BootTime::now(), opened)).1.clone()
+            }
+        }
+    }
+
+    /// Returns the shared connection to the server, or a connection for the caller alone.
+    pub async fn get(&self, server: &ConnectionInfo, is_shared: bool) -> Result<Connection, Error> {
+        if is_shared { self.share(server).await } else { self.lend(server).await }
+    }
+
+    fn shared(&self, server: &ConnectionInfo, runtime: Id) -> Shared {
+        let mut shared = lock(&self.shared);
+        if shared.len() > MAX_SHARED {
+            shared.clear();
+        }
+        Arc::clone(shared.entry((server.addr().to_string(), runtime)).or_default())
+    }
+
     /// Keeps the connection for the next request.
     pub fn give_back(&self, mut connection: Connection) {
-        if connection.is_open() {
+        if connection.is_open() && !connection.is_shared {
             connection.asking = false;
             let mut idle = lock(&self.idle);
             // Close the oldest idle connection, because its server may have been replaced.
@@ -64,5 +106,8 @@ impl Pool {
     /// probably broken too.
     pub fn close(&self, broken: Connection) {
         lock(&self.idle).retain(|it| it.server.addr() != broken.server.addr());
+        if let Ok(mut latest) = self.shared(&broken.server, broken.runtime).try_lock() {
+            latest.take_if(|(_, shared)| shared.as_ref().is_ok_and(|it| it.is_clone_of(&broken)));
+        }
     }
 }

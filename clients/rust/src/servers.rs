@@ -1,6 +1,5 @@
 //! Finds the server that stores a key.
 
-#[cfg(feature = "sentinel")]
 use crate::clock::BootTime;
 use crate::cluster::redirection;
 use crate::connection::Connection;
@@ -8,7 +7,7 @@ use crate::error::{Error, ErrorKind};
 use crate::mutex::lock;
 use crate::node::Node;
 use crate::pool::Pool;
-use redis::{Cmd, ConnectionInfo, FromRedisValue};
+use redis::{Cmd, ConnectionInfo, FromRedisValue, RedisResult};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,6 +23,8 @@ pub(crate) struct Servers {
     /// A cache that maps each cluster slot to its server. With Sentinel, the cache contains only
     /// the current master, under the key `None`.
     known: Mutex<HashMap<Option<Slot>, ConnectionInfo>>,
+    /// The servers that `send_without_runtime` skips, and until when.
+    silent: Mutex<HashMap<String, BootTime>>,
 }
 
 #[cfg(feature = "cluster")]
@@ -38,6 +39,8 @@ pub(crate) enum Topology {
     #[cfg(feature = "cluster")]
     Cluster(Vec<ConnectionInfo>),
     Quorum(Arc<[Node]>),
+    #[cfg(feature = "connection-manager")]
+    Manager(redis::aio::ConnectionManager),
 }
 
 /// The latest answer of the sentinels, and when it arrived.
@@ -46,12 +49,52 @@ type Answer = Box<(BootTime, Result<ConnectionInfo, Error>)>;
 
 impl Servers {
     pub fn new(topology: Topology) -> Self {
-        Self { topology, pool: Pool::default(), known: Mutex::default() }
+        Self { topology, pool: Pool::default(), known: Mutex::default(), silent: Mutex::default() }
     }
 
     /// Returns whether every key is on the same server, even after a failover.
     pub fn is_single(&self) -> bool {
         matches!(self.topology, Topology::Single(_))
+    }
+
+    /// Returns whether the client has only the connection of a manager. That connection must not
+    /// block, and its notifications do not reach this crate.
+    pub fn is_managed(&self) -> bool {
+        match self.topology {
+            #[cfg(feature = "connection-manager")]
+            Topology::Manager(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the address of a server has ever worked.
+    pub fn has_connected(&self) -> bool {
+        self.is_managed() || self.pool.has_connected()
+    }
+
+    /// Sends a command to the known servers of a key, and blocks the thread until they reply. A
+    /// silent server delays the end of the program only once, however many locks it has.
+    pub fn send_without_runtime(&self, key: &[u8], command: &Cmd) {
+        const TIMEOUT: Duration = Duration::from_millis(250);
+        let send = |server: &ConnectionInfo| -> RedisResult<redis::Value> {
+            let client = redis::Client::open(server.clone())?;
+            let mut connection = client.get_connection_with_timeout(TIMEOUT)?;
+            connection.set_read_timeout(Some(TIMEOUT))?;
+            command.query(&mut connection)
+        };
+        let servers = match &self.topology {
+            Topology::Single(server) => vec![server.clone()],
+            Topology::Quorum(nodes) => nodes.iter().map(|node| node.server.clone()).collect(),
+            #[allow(unreachable_patterns, reason = "the other topologies are optional")]
+            _ => Vec::from_iter(lock(&self.known).get(&self.slot(key)).cloned()),
+        };
+        for server in servers {
+            let name = server.addr().to_string();
+            let is_silent = lock(&self.silent).get(&name).is_some_and(|end| !end.is_over());
+            if !is_silent && send(&server).is_err_and(|error| error.code().is_none()) {
+                lock(&self.silent).insert(name, BootTime::now() + CHECK_INTERVAL);
+            }
+        }
     }
 
     #[cfg_attr(not(feature = "cluster"), allow(unused_variables))]
@@ -64,9 +107,9 @@ impl Servers {
     }
 
     /// Returns a connection to the server that stores a key.
-    pub async fn connect(&self, key: &[u8]) -> Result<Connection, Error> {
+    pub async fn connect(&self, key: &[u8], is_shared: bool) -> Result<Connection, Error> {
         let connected = match self.server_of(key).await {
-            Ok(server) => self.pool.lend(&server).await,
+            Ok(server) => self.pool.get(&server, is_shared).await,
             Err(error) => Err(error),
         };
         connected.inspect_err(|_| self.forget(key))
@@ -148,6 +191,8 @@ impl Servers {
                 }
                 result
             }
+            #[cfg(feature = "connection-manager")]
+            Topology::Manager(_) => unreachable!("a link sends all commands to the manager"),
             Topology::Quorum(_) => {
                 let text = "a quorum has no server that could run this command";
                 Err(Error::new(ErrorKind::InvalidInput, text))
@@ -159,7 +204,7 @@ impl Servers {
     #[cfg(feature = "cluster")]
     async fn ask(&self, node: &ConnectionInfo, key: &[u8]) -> Result<ConnectionInfo, Error> {
         let mut connection = self.pool.lend(node).await?;
-        let fence = [redis::cmd("LOCK.FENCE").arg(key).to_owned()];
+        let fence = redis::cmd("LOCK.FENCE").arg(key).to_owned();
         let timeout = Duration::from_secs(1);
         match self.call::<redis::Value>(&mut connection, key, &fence, timeout).await {
             Err(error) if error.kind() == ErrorKind::Unavailable => {
@@ -176,25 +221,25 @@ impl Servers {
         }
     }
 
-    /// Sends the commands in one pipeline, and returns the reply to the first command. If the
-    /// server redirects the client, replaces the connection and repeats the commands, because a
+    /// Sends the command, and returns the reply. If the
+    /// server redirects the client, replaces the connection and repeats the command, because a
     /// server that redirects a command has not executed it.
     pub async fn call<T: FromRedisValue>(
         &self,
         connection: &mut Connection,
         key: &[u8],
-        commands: &[Cmd],
+        command: &Cmd,
         timeout: Duration,
     ) -> Result<T, Error> {
         let mut redirections = 0;
         loop {
-            let reply = connection.call(commands, timeout).await;
+            let reply = connection.call(command, timeout).await;
             let next = reply.as_ref().err().and_then(|it| redirection(it, &connection.server));
             let Some((server, is_asking)) = next.filter(|_| redirections < MAX_REDIRECTIONS) else {
                 return reply;
             };
             redirections += 1;
-            let next = self.pool.lend(&server).await?;
+            let next = self.pool.get(&server, connection.is_shared).await?;
             self.pool.give_back(std::mem::replace(connection, next));
             connection.asking = is_asking;
             if !is_asking {

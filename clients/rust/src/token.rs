@@ -6,6 +6,14 @@ use std::fmt;
 /// A fencing token, which is a number that increases with every grant of a lock. Send the token
 /// with every write. The resource must remember the largest token that it has seen, and reject
 /// writes with a smaller token.
+///
+/// ```no_run
+/// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
+/// let guard = locks.lock("seat:42").acquire().await?;
+/// let fence: i64 = guard.token().get(); // for a BIGINT column
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(i64);
 

@@ -5,14 +5,16 @@
 mod requests;
 mod wait;
 
+use crate::claim::Claim;
 use crate::clock::{BootTime, sleep_until};
 use crate::error::{Error, ErrorKind};
-use crate::hold::{Guard, Hold, ReleaseReply, lost};
+use crate::guard::{Guard, release_in_time};
+use crate::hold::{Hold, lost};
 use crate::link::Link;
 use crate::lock::Lock;
 use crate::owner::Owner;
-use crate::token::Token;
 use crate::validity::{Loss, Validity, valid_until};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
@@ -20,17 +22,16 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 /// maximum is a sixth of the ttl, so that the client can repeat the request before the lease
 /// expires.
 const MAX_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
-pub(crate) const CANCEL_MS: u64 = 10_000;
 const MAX_RELEASE_TRIES: usize = 3;
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// The shortest interval at which a waiter or holder asks the server. Most holds end earlier, and
+/// need no notifications.
+const POLL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Keeper {
     lock: Lock,
     owner: Owner,
     link: Link,
-    /// Whether the server may have granted the lock, or may still grant it.
-    is_pending: bool,
+    claim: Arc<Claim>,
     /// Prevents other callers of the same client from requesting the lock at the same time.
     turns: Vec<OwnedMutexGuard<()>>,
 }
@@ -40,16 +41,22 @@ pub(crate) type Reply = oneshot::Sender<Result<Guard, Error>>;
 
 impl Keeper {
     pub fn new(lock: Lock) -> Self {
-        Self {
-            owner: lock.owner.clone().unwrap_or_default(),
-            link: Link::new(&lock.client, &lock.keys[0]),
-            lock,
-            is_pending: false,
-            turns: Vec::new(),
+        let (owner, link) = (lock.next_owner(), Link::new(&lock.client, &lock.keys[0]));
+        Self { claim: Claim::new(&lock, &owner), lock, owner, link, turns: Vec::new() }
+    }
+
+    pub async fn run(mut self, reply: Reply) {
+        self.serve(reply).await;
+        self.claim.set_open(false);
+        // A new request of the same owner would get the hold that `at_least` has kept.
+        let rest = self.claim.hold.get().and_then(Hold::rest);
+        if let Some(rest) = rest.filter(|_| !self.turns.is_empty()) {
+            drop(self.link);
+            tokio::time::sleep(rest + POLL).await;
         }
     }
 
-    pub async fn run(mut self, mut reply: Reply) {
+    async fn serve(&mut self, mut reply: Reply) {
         let acquired = tokio::select! {
             biased;
             () = reply.closed() => return self.cancel().await,
@@ -70,72 +77,74 @@ impl Keeper {
             self.turns.clear();
         }
         let validity = Validity::until(valid_until(requested, self.lock.ttl));
-        let hold = Hold::new(&self.lock.client, &self.lock.keys[0], &self.owner, token, validity);
-        let (guard, mut released) = Guard::new(hold.clone());
+        let hold = Hold::new(&self.lock, &self.owner, token, validity);
+        let (guard, mut released) = Guard::new(hold.clone(), &self.claim);
         // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
         let _ = reply.send(Ok(guard));
-        let caller = self.keep(&hold, requested, &mut released).await;
-        let loss = hold.validity().loss();
-        // After the release, all clones of the hold must report the lock as lost.
-        hold.validity().lose(Loss::Released);
-        let released = tokio::time::timeout(MAX_TIMEOUT * 3, self.release(hold.token(), loss));
-        let result = released.await.unwrap_or_else(|_| {
-            self.link.close();
-            Err(loss.map_or_else(no_server, lost))
-        });
-        let is_answered = !matches!(&result, Err(it) if it.kind() == ErrorKind::Unavailable);
+        let caller = tokio::select! {
+            biased;
+            caller = &mut released => caller,
+            _ = hold.validity().lost() => released.await,
+            () = self.keep(&hold, requested) => {
+                hold.validity().lose(Loss::Ended);
+                released.await
+            }
+        };
+        // LOCK.RELEASE would end the cooldown.
+        self.claim.set_open(!hold.is_lost() || self.lock.cooldown.is_zero());
+        let result = release_in_time(&hold, self.release(&hold)).await;
         if let Ok(caller) = caller {
             let _ = caller.send(result);
         }
-        // After a restart, the server keeps the holds of closed sessions until their leases expire.
-        let is_left = self.has_lost_session() && self.lock.cooldown.is_zero();
-        if !is_answered || is_left {
+        if self.claim.is_open() {
+            self.link.close();
             self.cancel().await;
         }
     }
 
-    /// Extends the lease each time a third of the ttl has passed, until the caller releases the
-    /// lock. Returns the channel for the reply to [`Guard::release`]. Returns an error if the guard
-    /// was dropped.
-    async fn keep(
-        &mut self,
-        hold: &Hold,
-        requested: BootTime,
-        released: &mut oneshot::Receiver<ReleaseReply>,
-    ) -> Result<ReleaseReply, oneshot::error::RecvError> {
-        let (ttl, validity) = (self.lock.ttl, hold.validity());
+    /// Extends the lease each time a third of the ttl has passed, and checks the hold after each
+    /// sign that it may have ended. Returns when the hold has ended on the server.
+    async fn keep(&mut self, hold: &Hold, requested: BootTime) {
+        let (ttl, servers) = (self.lock.ttl, self.lock.client.servers());
+        let (alarm, is_managed) = (servers.pool.alarms.set(&self.lock.keys), servers.is_managed());
         let mut next = requested + ttl / 3;
-        while validity.loss().is_none() {
+        let mut is_watched = false;
+        loop {
+            let earliest = BootTime::now() + POLL.min(ttl / 30);
+            let turn = async {
+                tokio::select! {
+                    () = alarm.rung() => {}
+                    () = sleep_until(if is_watched { next } else { earliest }) => {}
+                }
+                sleep_until(earliest).await;
+            };
             tokio::select! {
-                biased;
-                caller = &mut *released => return caller,
-                () = self.link.changed() => {}
-                () = sleep_until(next) => {}
+                () = turn => {}
+                () = self.link.broken() => {}
             }
             if self.has_lost_session() {
-                validity.lose(Loss::Ended);
-                break;
+                return;
             }
+            self.link.share();
             let requested = BootTime::now();
-            let extended = tokio::select! {
-                biased;
-                caller = &mut *released => return caller,
-                _ = validity.lost() => break,
-                extended = self.extend(hold.token(), self.timeout()) => extended,
+            let is_due = next.is_over();
+            let reply = match is_due {
+                true => self.extend(hold.token(), self.timeout()).await,
+                false => self.watch(hold.token()).await,
             };
-            match extended {
-                Ok(true) => {
-                    validity.extend(valid_until(requested, ttl));
+            match &reply {
+                Ok(false) => return,
+                Err(error) if error.is_foreign() || self.has_lost_session() => return,
+                Ok(true) if is_due => {
+                    hold.validity().extend(valid_until(requested, ttl));
                     next = requested + ttl / 3;
                 }
-                Ok(false) => validity.lose(Loss::Ended),
-                // Somebody has overwritten the key of the lock with a value of another type.
-                Err(error) if error.code() == Some("WRONGTYPE") => validity.lose(Loss::Ended),
-                Err(_) if self.has_lost_session() => validity.lose(Loss::Ended),
-                Err(_) => next = BootTime::now() + (ttl / 30).min(MAX_PAUSE),
+                _ => {}
             }
+            // If the user may not send LOCK.FENCE, only the next extension finds a loss.
+            let is_answered = !reply.is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+            is_watched = is_answered && !is_due && !is_managed;
         }
-        released.await
     }
 
     /// Returns whether the connection of a `SESSION` lock broke, which ends the hold on the server.
@@ -143,36 +152,23 @@ impl Keeper {
         self.lock.is_session && self.link.is_closed()
     }
 
-    /// Releases the lock. Returns [`ErrorKind::Lost`] if the lock was already lost.
-    async fn release(&mut self, token: Token, loss: Option<Loss>) -> Result<(), Error> {
-        // LOCK.RELEASE would end the cooldown.
-        if let Some(loss) = loss
-            && !self.lock.cooldown.is_zero()
-        {
-            return Err(lost(loss));
-        }
-        let mut release = self.command("RELEASE");
-        release.arg("TOKEN").arg(token);
-        let mut tries = 1;
-        loop {
-            let reply = self.link.call(std::slice::from_ref(&release), self.timeout()).await;
-            match (reply, loss) {
-                (Err(error), None)
-                    if tries < MAX_RELEASE_TRIES && error.kind() == ErrorKind::Unavailable =>
-                {
-                    tries += 1;
-                }
-                (_, Some(loss)) => return Err(lost(loss)),
+    /// Ends the hold, and closes the claim if the server answers. Returns [`ErrorKind::Lost`] if the
+    /// hold had already ended.
+    async fn release(&mut self, hold: &Hold) -> Result<(), Error> {
+        let mut result = Ok(());
+        for tries in 0..MAX_RELEASE_TRIES {
+            if !self.claim.is_open() {
+                break;
+            }
+            result = match self.link.call(&hold.last_command(), self.timeout()).await {
                 // The server returns 0 for a repeated LOCK.RELEASE if the first one has already
                 // released the lock.
-                (Ok(false), None) if tries == 1 => return Err(lost(Loss::Ended)),
-                (Ok(_), None) => return Ok(()),
-                (Err(error), None) => return Err(error),
-            }
+                Ok(false) if tries == 0 => Err(lost(Loss::Ended)),
+                Err(error) if error.is_foreign() => Err(lost(Loss::Ended)),
+                reply => reply.map(|_| ()),
+            };
+            self.claim.set_open(matches!(&result, Err(it) if it.kind() == ErrorKind::Unavailable));
         }
+        result
     }
-}
-
-fn no_server() -> Error {
-    Error::new(ErrorKind::Unavailable, "no server replied in time")
 }

@@ -1,6 +1,7 @@
 //! Sends the requests for a lock.
 
-use super::{Keeper, MAX_TIMEOUT};
+use super::{Keeper, MAX_TIMEOUT, POLL};
+use crate::clock::{BootTime, millis};
 use crate::error::Error;
 use crate::lock::Mode;
 use crate::token::Token;
@@ -9,21 +10,10 @@ use std::time::Duration;
 
 /// The longest wait that the server accepts, in milliseconds: ten years.
 const MAX_BLOCK_MS: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
+/// How long a waiter that polls keeps its position without a new request.
+const MAX_KEEP: Duration = Duration::from_secs(5);
 
 impl Keeper {
-    /// Creates a command for the keys of the lock, such as `LOCK.RELEASE` for one key, or
-    /// `LOCK.MRELEASE` for several keys.
-    pub(super) fn command(&self, name: &str) -> Cmd {
-        let keys = &self.lock.keys;
-        let mut command = Cmd::new();
-        match keys.len() {
-            1 => command.arg(format!("LOCK.{name}")),
-            count => command.arg(format!("LOCK.M{name}")).arg(count),
-        };
-        command.arg(keys).arg(&self.owner);
-        command
-    }
-
     pub(super) fn timeout(&self) -> Duration {
         (self.lock.ttl / 6).min(MAX_TIMEOUT)
     }
@@ -34,8 +24,8 @@ impl Keeper {
         &mut self,
         block: Option<Option<Duration>>,
     ) -> Result<Option<Token>, Error> {
-        self.is_pending = true;
-        let mut acquire = self.command("ACQUIRE");
+        self.claim.set_open(true);
+        let mut acquire = self.lock.command("ACQUIRE", &self.owner);
         acquire.arg(millis(self.lock.ttl));
         match self.lock.mode {
             Mode::Exclusive => {}
@@ -49,37 +39,48 @@ impl Keeper {
             acquire.arg("SESSION");
         }
         let Some(wait) = block else {
-            return self.link.call(&self.and_watch(acquire), self.timeout()).await;
+            return self.link.call(&acquire, self.timeout()).await;
         };
+        if self.lock.client.servers().is_managed() {
+            return self.poll(acquire, wait).await;
+        }
         // Add 1 ms, because `BLOCK 0` would wait without a time limit.
         acquire.arg("BLOCK").arg(wait.map_or(0, |wait| (millis(wait) + 1).min(MAX_BLOCK_MS)));
         let timeout = wait.map_or(Duration::MAX, |wait| wait.saturating_add(MAX_TIMEOUT));
-        self.link.wait(&self.and_watch(acquire), timeout).await
+        self.link.wait(&acquire, timeout).await
+    }
+
+    /// Waits in the server's queue without blocking the connection.
+    async fn poll(&mut self, acquire: Cmd, wait: Option<Duration>) -> Result<Option<Token>, Error> {
+        let end = BootTime::now() + wait.unwrap_or(Duration::MAX);
+        let queue =
+            acquire.clone().arg("QUEUE").arg(millis(self.lock.ttl.min(MAX_KEEP))).to_owned();
+        while !end.is_over() {
+            if let Some(token) = self.link.call(&queue, self.timeout()).await? {
+                return Ok(Some(token));
+            }
+            tokio::time::sleep(POLL.min(end.left())).await;
+        }
+        // Only a request without QUEUE tells a quarantine from a held lock.
+        self.link.call(&acquire, self.timeout()).await
     }
 
     /// Extends the lease. Returns whether the lock is held.
     pub(super) async fn extend(&mut self, token: Token, timeout: Duration) -> Result<bool, Error> {
-        // Call `is_open` to discard old notifications. The reply to LOCK.EXTEND shows whether the
-        // lock is still held.
-        self.link.is_open();
-        let mut extend = self.command("EXTEND");
+        let mut extend = self.lock.command("EXTEND", &self.owner);
         extend.arg(millis(self.lock.ttl)).arg("TOKEN").arg(token);
-        self.link.call(&self.and_watch(extend), timeout).await
+        self.link.call(&extend, timeout).await
     }
 
-    /// Appends a LOCK.FENCE command for each key of an exclusive lock. After this read, `CLIENT
-    /// TRACKING` notifies the connection when the holder of the key changes. The client requests no
-    /// notifications for locks with several holders, because their keys change too often.
-    fn and_watch(&self, command: Cmd) -> Vec<Cmd> {
-        let mut commands = vec![command];
-        if self.lock.mode == Mode::Exclusive {
-            let fence = |key| redis::cmd("LOCK.FENCE").arg(key).to_owned();
-            commands.extend(self.lock.keys.iter().map(fence));
+    /// Returns whether the lock is held. After this read, `CLIENT TRACKING` notifies the connection
+    /// when the holders of a key change.
+    pub(super) async fn watch(&mut self, token: Token) -> Result<bool, Error> {
+        for key in &self.lock.keys {
+            let fence = redis::cmd("LOCK.FENCE").arg(key).arg(token).to_owned();
+            if !self.link.call::<bool>(&fence, self.timeout()).await? {
+                return Ok(false);
+            }
         }
-        commands
+        Ok(true)
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2)
 }

@@ -1,9 +1,10 @@
 //! Waits for a lock, and leaves the wait queue if the caller gives up.
 
-use super::{CANCEL_MS, Keeper, MAX_PAUSE, MAX_TIMEOUT, no_server};
+use super::{Keeper, MAX_TIMEOUT};
 use crate::client::Turn;
 use crate::clock::{BootTime, sleep_until};
 use crate::error::{Error, ErrorKind};
+use crate::hold::Hold;
 use crate::link::Link;
 use crate::token::Token;
 use crate::validity::drift;
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 impl Keeper {
     /// Waits for the lock. Returns the token, and the time at which the client requested the lease.
@@ -37,7 +39,8 @@ impl Keeper {
             }
         }
         let mut pause = FIRST_PAUSE;
-        let mut is_answered = true;
+        // A waiter that polls stays in the queue after an answer.
+        let mut is_answered = is_try || !self.lock.client.servers().is_managed();
         loop {
             let requested = BootTime::now();
             let left = end.map(BootTime::left);
@@ -46,9 +49,9 @@ impl Keeper {
             let request = self.request(if is_try { None } else { Some(left) });
             let reply = before(limit, request).await.unwrap_or_else(|| {
                 self.link.close();
-                Err(no_server())
+                Err(Error::no_server())
             });
-            match reply {
+            match reply.map_err(Error::of_acquire) {
                 // After a long wait, the client does not know when the lease started, so it extends
                 // the lease at once.
                 Ok(Some(token)) if BootTime::now() > requested + drift(self.lock.ttl) => {
@@ -70,20 +73,18 @@ impl Keeper {
                 }
                 // If an earlier request got no reply, it may still be in the server's wait queue.
                 Ok(None) => {
-                    self.is_pending = !is_answered;
+                    self.claim.set_open(!is_answered);
                     return Err(not_acquired());
                 }
                 Err(error) => {
                     let is_refused = error.kind() != ErrorKind::Unavailable;
                     // In quarantine, the server lets new owners wait, but refuses an owner whose
                     // earlier hold may be lost.
-                    let can_succeed =
-                        !is_refused || error.kind() == ErrorKind::Quarantine && !is_try;
-                    self.is_pending = !(is_refused && is_answered);
-                    if !can_succeed
-                        || is_over(end)
-                        || !self.lock.client.servers().pool.has_connected()
-                    {
+                    let can_wait = error.kind() == ErrorKind::Quarantine || error.is_foreign();
+                    let can_succeed = !is_refused || can_wait && !is_try;
+                    let has_connected = self.lock.client.servers().has_connected();
+                    self.claim.set_open(has_connected && !(is_refused && is_answered));
+                    if !can_succeed || is_over(end) || !has_connected {
                         return Err(error);
                     }
                     is_answered &= is_refused;
@@ -114,24 +115,33 @@ impl Keeper {
         if self.lock.owner.is_none() {
             self.turns.clear(); // The next caller uses another owner.
         }
-        if !self.is_pending {
+        if !self.claim.is_open() {
             return;
         }
-        let release = self.command("RELEASE").arg("CANCEL").arg(CANCEL_MS).to_owned();
         let end = BootTime::now() + self.lock.ttl;
         let mut pause = FIRST_PAUSE;
         loop {
+            let release = match self.claim.hold.get() {
+                Some(hold) if hold.rest().is_some() => hold.last_command(),
+                _ => self.lock.cancel_command(&self.owner),
+            };
             let mut link = Link::new(&self.lock.client, &self.lock.keys[0]);
-            match link.call::<bool>(std::slice::from_ref(&release), self.timeout()).await {
+            match link.call::<bool>(&release, self.timeout()).await {
                 // LOCK.RELEASE also unblocks a waiting LOCK.ACQUIRE, so the connection of
                 // LOCK.ACQUIRE can be reused.
                 Ok(_) => {
                     // `CANCEL 1` lets the same owner request the lock again after 1 ms. An old
                     // LOCK.ACQUIRE cannot arrive after `CANCEL 1`, because both commands use the
                     // same connection.
-                    if self.lock.owner.is_some() && self.link.is_open() {
-                        let end = self.command("RELEASE").arg("CANCEL").arg(1).to_owned();
-                        let _ = self.link.call::<bool>(&[end], self.timeout()).await;
+                    let must_stay = self.claim.hold.get().and_then(Hold::rest).is_some();
+                    if self.lock.owner.is_some() && self.link.is_open() && !must_stay {
+                        let end = self
+                            .lock
+                            .command("RELEASE", &self.owner)
+                            .arg("CANCEL")
+                            .arg(1)
+                            .to_owned();
+                        let _ = self.link.call::<bool>(&end, self.timeout()).await;
                         tokio::time::sleep(Duration::from_millis(2)).await;
                     }
                     return;

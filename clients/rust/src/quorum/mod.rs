@@ -5,11 +5,13 @@ mod protocol;
 #[cfg(test)]
 mod tests;
 
+use crate::claim::Claim;
 use crate::clock::{BootTime, sleep_until};
 use crate::error::{Error, ErrorKind};
-use crate::hold::{Guard, Hold, lost};
-use crate::keeper::{CANCEL_MS, Reply as Caller};
-use crate::lock::Lock;
+use crate::guard::{Guard, release_in_time};
+use crate::hold::{Hold, lost};
+use crate::keeper::Reply as Caller;
+use crate::lock::{CANCEL_MS, Lock};
 use crate::node::Node;
 use crate::owner::Owner;
 use crate::token::Token;
@@ -81,6 +83,7 @@ struct Run<'lock> {
     lock: &'lock Lock,
     nodes: &'lock Arc<[Node]>,
     owner: Owner,
+    claim: Arc<Claim>,
     attempt: Attempt,
     /// The latest request to each server, or `None` after the reply has arrived.
     requests: Vec<Option<Request>>,
@@ -94,10 +97,14 @@ impl<'lock> Run<'lock> {
         let proposal = Token::at(time + CLOCK_MARGIN);
         let (attempt, commands) =
             Attempt::new(nodes.len(), (lock.ttl, timeout(lock)), proposal, BootTime::now());
+        let owner = lock.next_owner();
+        let claim = Claim::new(lock, &owner);
+        claim.set_open(true);
         let mut run = Self {
             lock,
             nodes,
-            owner: Owner::default(),
+            owner,
+            claim,
             attempt,
             requests: nodes.iter().map(|_| None).collect(),
             errors: nodes.iter().map(|_| None).collect(),
@@ -115,6 +122,10 @@ impl<'lock> Run<'lock> {
         let nodes = Arc::clone(self.nodes);
         let is_pending = self.requests[index].is_some();
         self.requests[index] = Some(match operation {
+            Operation::Release if self.claim.hold.get().and_then(Hold::rest).is_some() => {
+                let keep = self.claim.hold.get().expect("checked above").last_command();
+                Box::pin(async move { nodes[index].call(&keep).await })
+            }
             Operation::Release => {
                 begin("LOCK.RELEASE");
                 Box::pin(async move { release(&nodes[index], request, is_pending).await })
@@ -149,7 +160,7 @@ impl<'lock> Run<'lock> {
                     Ok(None) => Reply::NotHeld,
                     Err(error) => {
                         let server = self.nodes[index].address().to_string();
-                        self.errors[index] = Some(Error::from_redis(server, error));
+                        self.errors[index] = Some(Error::from_redis(server, error).of_acquire());
                         Reply::Unknown
                     }
                 })
@@ -200,8 +211,8 @@ impl<'lock> Run<'lock> {
     /// servers.
     async fn hold(mut self, token: Token, caller: Caller) {
         let validity = Validity::until(self.attempt.valid_until());
-        let hold = Hold::new(&self.lock.client, &self.lock.keys[0], &self.owner, token, validity);
-        let (guard, mut released) = Guard::new(hold.clone());
+        let hold = Hold::new(self.lock, &self.owner, token, validity);
+        let (guard, mut released) = Guard::new(hold.clone(), &self.claim);
         // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
         let _ = caller.send(Ok(guard));
         let caller = loop {
@@ -218,17 +229,12 @@ impl<'lock> Run<'lock> {
                 }
             }
         };
-        let loss = hold.validity().loss();
-        hold.validity().lose(Loss::Released);
         self.release();
+        let result = release_in_time(&hold, self.released()).await;
         if let Ok(caller) = caller {
-            let result = match loss {
-                Some(loss) => Err(lost(loss)),
-                None => self.released().await,
-            };
             let _ = caller.send(result);
         }
-        finish(self.requests, self.lock.ttl).await;
+        finish(self.requests, self.lock.ttl, self.claim).await;
     }
 
     /// Releases the lock on all servers.
@@ -239,23 +245,26 @@ impl<'lock> Run<'lock> {
 
     fn release_later(mut self) {
         self.release();
-        tokio::spawn(finish(self.requests, self.lock.ttl));
+        tokio::spawn(finish(self.requests, self.lock.ttl, self.claim));
     }
 
     /// Waits until a majority of the servers has released the lock. Returns [`ErrorKind::Lost`] if
     /// the hold had already ended on a majority of the servers.
     async fn released(&mut self) -> Result<(), Error> {
-        let (mut held, mut ended) = (0, 0);
+        let (mut held, mut ended, mut refusal) = (0, 0, None);
         let end = BootTime::now() + timeout(self.lock);
         while self.requests.iter().any(Option::is_some) {
-            let reply = tokio::select! {
-                (_, reply) = next_reply(&mut self.requests) => reply,
+            let (index, reply) = tokio::select! {
+                reply = next_reply(&mut self.requests) => reply,
                 () = sleep_until(end) => break,
             };
             match reply.and_then(|reply| Ok(bool::from_redis_value(reply)?)) {
                 Ok(true) => held += 1,
                 Ok(false) => ended += 1,
-                Err(_) => {}
+                Err(error) => {
+                    refusal =
+                        Some(Error::from_redis(self.nodes[index].address().to_string(), error))
+                }
             }
             if 2 * held > self.nodes.len() {
                 return Ok(());
@@ -264,7 +273,9 @@ impl<'lock> Run<'lock> {
                 return Err(lost(Loss::Ended));
             }
         }
-        Err(Error::new(ErrorKind::Unavailable, "no majority of the servers replied"))
+        Err(refusal.unwrap_or_else(|| {
+            Error::new(ErrorKind::Unavailable, "no majority of the servers replied")
+        }))
     }
 }
 
@@ -275,13 +286,14 @@ fn timeout(lock: &Lock) -> Duration {
 /// Waits for the remaining replies, because dropping a future can cancel a request that has not
 /// been sent yet. Stops waiting for replies after `ttl`, because all leases have expired by that
 /// time.
-async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration) {
+async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration, claim: Arc<Claim>) {
     let all = async {
         while requests.iter().any(Option::is_some) {
             _ = next_reply(&mut requests).await;
         }
     };
     let _ = tokio::time::timeout(ttl, all).await;
+    claim.set_open(false);
 }
 
 /// Repeats LOCK.RELEASE until the server executes the command or the caller drops the future. With

@@ -31,6 +31,7 @@ scenarios! {
 #[test]
 fn every_scenario_of_the_table_is_here() {
     let table = include_str!("../../../conformance/README.md");
+    let (table, _) = table.split_once("## With real processes").expect("two parts");
     let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split(' ').next());
     let names: Vec<String> = rows.skip(1).map(|name| name.replace('-', "_")).collect();
     assert_eq!(names, SCENARIOS);

@@ -27,8 +27,8 @@ async fn refused_requests_are_errors_of_the_server() {
     assert_eq!(kind_of(seat(server.port()).acquire().await), Some(ErrorKind::QueueFull));
 
     client.say("SET other text");
-    let error = client_of(server.port()).lock("other").acquire().await.expect_err("a string");
-    assert_eq!(error.kind(), ErrorKind::Refused);
+    let error = client_of(server.port()).lock("other").try_acquire().await.expect_err("a string");
+    assert_eq!(error.kind(), ErrorKind::NotAcquired);
     assert!(error.to_string().contains("WRONGTYPE"), "{error}");
 }
 

@@ -142,3 +142,24 @@ async fn a_holder_survives_the_silent_loss_of_all_connections() {
     proxy.freeze_open();
     assert!(tokio::time::timeout(TTL * 8, guard.lost()).await.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_holders_hear_of_their_losses_on_few_connections() {
+    let server = Server::start();
+    let (mut client, locks) = (server.client(), client_of(server.port()));
+    let mut guards = Vec::new();
+    for number in 0..100 {
+        let reader = locks.lock((number / 2).to_string()).shared().ttl(TTL * 1_000);
+        guards.push(reader.acquire().await.expect("a free lock"));
+    }
+    // The client keeps 16 idle connections.
+    eventually("the holds share a connection", || {
+        (client.info("connected_clients").parse::<u32>().expect("a number") <= 18).then_some(())
+    });
+    guards.remove(0).release().await.expect("the lock is held");
+    client.say("DEL 0");
+    tokio::time::timeout(TTL * 60, guards[0].lost()).await.expect("a notification");
+    assert_eq!(guards.iter().filter(|guard| guard.is_lost()).count(), 1);
+    client.say("FLUSHALL");
+    eventually("all have heard", || guards.iter().all(|guard| guard.is_lost()).then_some(()));
+}

@@ -11,6 +11,9 @@ mod conformance;
 mod errors;
 mod fake;
 mod losing;
+#[cfg(feature = "connection-manager")]
+mod manager;
+mod nested;
 mod proxy;
 mod quorum;
 mod releasing;

@@ -158,3 +158,35 @@ async fn requests_are_repeated_until_enough_replicas_are_connected() {
     client.say("CONFIG SET min-replicas-to-write 0");
     wait_until_free(&mut client);
 }
+
+#[test]
+fn a_guard_keeps_its_lock_after_the_end_of_its_runtime_until_it_is_dropped() {
+    let servers = [(); 3].map(|()| Server::start());
+    let addresses = servers.iter().map(|server| ("127.0.0.1", server.port()));
+    let quorum = redis_lock_client::Client::quorum(addresses).expect("addresses");
+    let is_held = || servers.iter().any(|server| server.client().exists(KEY));
+    for locks in [client_of(servers[0].port()), quorum] {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let guard = runtime.block_on(locks.lock(KEY).ttl(TTL * 20).acquire());
+        drop(runtime);
+        assert!(is_held());
+        let hold = Hold::clone(&guard.expect("a free lock"));
+        assert!(hold.is_lost());
+        assert!(!is_held());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_least_keeps_the_lock_or_says_why_it_cannot() {
+    let server = Server::with(&["redislock.max-ttl-ms 600000"]);
+    let quorum = redis_lock_client::Client::quorum([("127.0.0.1", server.port())]);
+    let work = async |_| Ok::<_, redis_lock_client::Error>(());
+    for locks in [client_of(server.port()), quorum.expect("an address")] {
+        let job = locks.lock(KEY).at_least(TTL * 600);
+        job.run(work).await.expect("a free lock");
+        assert_eq!(kind_of(job.try_acquire().await), Some(ErrorKind::NotAcquired));
+        let error = locks.lock("long").at_least(TTL * 6_000).run(work).await.expect_err("too long");
+        assert!(error.to_string().contains("max-ttl-ms"), "{error}");
+        server.client().say("FLUSHALL");
+    }
+}

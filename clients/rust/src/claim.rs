@@ -1,0 +1,55 @@
+//! Releases a lock when the runtime shuts down, for example at the end of `main`.
+//!
+//! A runtime that shuts down drops its tasks, so a background task cannot release the lock then.
+
+use crate::hold::Hold;
+use crate::lock::Lock;
+use crate::owner::Owner;
+use crate::validity::Loss;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// A request or a hold that the server may know. The background task and the guard share the claim,
+/// so it is dropped only when the work has ended too.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    lock: Lock,
+    owner: Owner,
+    pub hold: OnceLock<Hold>,
+    is_open: AtomicBool,
+}
+
+impl Claim {
+    pub fn new(lock: &Lock, owner: &Owner) -> Arc<Self> {
+        let (lock, owner) = (lock.clone(), owner.clone());
+        Arc::new(Self { lock, owner, hold: OnceLock::new(), is_open: AtomicBool::new(false) })
+    }
+
+    /// Returns whether the server may have granted the lock, or may still grant it.
+    pub fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
+    }
+
+    pub fn set_open(&self, is_open: bool) {
+        self.is_open.store(is_open, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if !self.is_open() {
+            return;
+        }
+        let command = match self.hold.get() {
+            None => self.lock.cancel_command(&self.owner),
+            Some(hold) => {
+                hold.validity().lose(Loss::Released);
+                if hold.validity().loss() != Some(Loss::Released) {
+                    return;
+                }
+                hold.last_command()
+            }
+        };
+        self.lock.client.servers().send_without_runtime(&self.lock.keys[0], &command);
+    }
+}

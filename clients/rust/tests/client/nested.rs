@@ -1,0 +1,27 @@
+//! Tests locks that are made from a hold.
+
+use super::support::Server;
+use super::{KEY, TTL, client_of, kind_of};
+use redis_lock_client::ErrorKind;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_all_enclosing_holds_are_refused() {
+    let server = Server::start();
+    let outer = client_of(server.port()).lock(KEY).name("booking").acquire().await.expect("free");
+    let inner = outer.lock("inner").acquire().await.expect("a free lock");
+    assert_eq!(inner.owner(), outer.owner());
+    assert!(inner.owner().as_str().contains(":booking:"));
+    assert_eq!(kind_of(inner.locks(["other", KEY]).acquire().await), Some(ErrorKind::Nested));
+    outer.release().await.expect("the lock is held");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_locks_of_one_hold_exclude_each_other() {
+    let server = Server::start();
+    let outer = client_of(server.port()).lock(KEY).acquire().await.expect("a free lock");
+    let inner = outer.lock("inner").at_least(TTL * 600);
+    let first = inner.acquire().await.expect("a free lock");
+    assert_eq!(kind_of(inner.try_acquire().await), Some(ErrorKind::NotAcquired));
+    first.release().await.expect("the lock is held");
+    assert_eq!(kind_of(inner.try_acquire().await), Some(ErrorKind::NotAcquired));
+}
