@@ -1,0 +1,14 @@
+"""The clock that measures leases."""
+
+import sys
+import time
+
+# Timers stop while the machine is suspended, so nobody sleeps for longer without a look at the clock.
+LONGEST_SLEEP = 1.0
+
+
+def now() -> float:
+    """Returns monotonic seconds. On Linux, they include the time in which the machine was suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.monotonic()

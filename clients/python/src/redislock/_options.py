@@ -1,0 +1,76 @@
+"""The options of a lock."""
+
+import math
+import os
+import sys
+from dataclasses import dataclass, field
+from typing import TypedDict
+
+
+class Options(TypedDict, total=False):
+    """The keyword arguments of a lock. All times are in seconds."""
+
+    ttl: float
+    """The length of the lease, 30 by default. If the program crashes, the lock expires after this time."""
+    wait: float | None
+    """The longest wait. 0 does not wait. The default is None: no limit."""
+    shared: bool
+    """Shares the lock with other shared holders."""
+    limit: int | None
+    """Allows this many holders at a time, from 1 to 1,024."""
+    cooldown: float
+    """Keeps the key locked for this time after the lease has expired."""
+    name: str
+    """Is part of the owner that LOCK.INFO shows. The default is the name of the program."""
+    at_least: float
+    """Keeps the lock for this time from the grant, even if the work ends earlier."""
+
+
+@dataclass(frozen=True)
+class Settings:
+    """Checked options with their defaults."""
+
+    ttl: float = 30
+    wait: float | None = None
+    shared: bool = False
+    limit: int | None = None
+    cooldown: float = 0
+    name: str = field(default_factory=lambda: os.path.basename(sys.argv[0]))
+    at_least: float = 0
+
+    def __post_init__(self) -> None:
+        _check_seconds("ttl", self.ttl, least=0.1)
+        _check_seconds("cooldown", self.cooldown)
+        _check_seconds("at_least", self.at_least)
+        if self.wait is not None:
+            _check_seconds("wait", self.wait)
+        if self.limit is not None and (type(self.limit) is not int or not 1 <= self.limit <= 1024):
+            raise ValueError(f"limit must be an integer from 1 to 1024, not {self.limit!r}")
+        if self.shared and self.limit:
+            raise ValueError("use either shared or limit")
+        if not isinstance(self.name, str):
+            raise TypeError(f"name must be a string, not {self.name!r}")
+
+    def acquire_words(self) -> list[object]:
+        """Returns the arguments of LOCK.ACQUIRE that follow the owner."""
+        # A first lease that covers at_least survives a crash, and the server refuses too long a time before the work.
+        words: list[object] = [milliseconds(max(self.ttl, self.at_least))]
+        if self.shared:
+            words += ["SHARED"]
+        if self.limit:
+            words += ["LIMIT", self.limit]
+        if self.cooldown:
+            words += ["COOLDOWN", milliseconds(self.cooldown)]
+        return words
+
+
+def milliseconds(seconds: float) -> int:
+    """Converts a positive time for the server, which does not accept 0."""
+    return max(1, round(seconds * 1000))
+
+
+def _check_seconds(option: str, value: object, least: float = 0) -> None:
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise TypeError(f"{option} must be a number of seconds, not {value!r}")
+    if not least <= value < math.inf:
+        raise ValueError(f"{option} must be finite and at least {least} seconds, not {value!r}")

@@ -1,0 +1,100 @@
+"""Runs the README, the example and the recipes."""
+
+import http.client
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from servers import ROOT, Server, eventually
+from support import HOST
+
+RECIPES = Path(os.environ.get("RECIPES", ROOT / "docs/RECIPES.md"))
+
+
+def program(page: Path, heading: str, server: Server, number: int = 0) -> str:
+    text: str = re.findall(r"```python\n(.*?)```", page.read_text().partition(heading)[2], re.DOTALL)[number]
+    assert "localhost:6379" in text
+    return text.replace("localhost:6379", f"{HOST}:{server.port}")
+
+
+def python(*arguments: str, **options: Any) -> str:
+    return str(subprocess.check_output([sys.executable, *arguments], text=True, timeout=60, **options))
+
+
+@contextmanager
+def service(command: str, **options: Any) -> Generator[subprocess.Popen[bytes]]:
+    process = subprocess.Popen([sys.executable, "-m", *command.split()], start_new_session=True, **options)
+    try:
+        yield process
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+@pytest.mark.parametrize("number", [0, 1])
+def test_readme(server: Server, number: int) -> None:
+    python("-c", program(ROOT / "clients/python/README.md", "# ", server, number))
+    assert server.call("GET", "seat:42:guest") == "alice"
+
+
+def test_example(server: Server) -> None:
+    output = python(str(ROOT / "examples/python-redis-py/counter.py"), str(server.port))
+    assert "a late write is refused" in output
+    assert server.call("GET", "hits") == "100"
+
+
+def test_celery(server: Server, tmp_path: Path) -> None:
+    slow = """
+locks.acquire("before the fork").release()
+
+@app.task
+def slow():
+    with locks.lock("slow") as hold:
+        hold.wait_lost(1)
+        hold.guard("SET", "finished", 1)
+"""
+    (tmp_path / "tasks.py").write_text(program(RECIPES, "## A Celery task", server) + slow)
+    with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
+        python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
+        eventually("all deposits arrive", lambda: server.call("GET", "account:7:balance") == "30")
+        python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
+        eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
+        worker.terminate()
+        eventually("a warm shutdown lets it finish", lambda: server.call("EXISTS", "finished"))
+
+
+@pytest.mark.parametrize(
+    "command", ["uvicorn --fd {}", "gunicorn -k uvicorn.workers.UvicornWorker -w 2 --preload -b fd://{}"]
+)
+def test_fastapi(server: Server, tmp_path: Path, command: str) -> None:
+    def book(seat: int) -> int:
+        with closing(http.client.HTTPConnection(HOST, listener.getsockname()[1], timeout=60)) as connection:
+            connection.request("POST", f"/seats/{seat}?guest=alice")
+            return connection.getresponse().status
+
+    (tmp_path / "web.py").write_text(program(RECIPES, "## A FastAPI handler", server))
+    home = {**os.environ, "HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}  # for gunicorn's control socket
+    with (
+        socket.create_server((HOST, 0)) as listener,
+        service(command.format(fd := listener.fileno()) + " web:app", cwd=tmp_path, pass_fds=[fd], env=home) as web,
+        ThreadPoolExecutor(10) as guests,
+    ):
+        assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
+        server.call("LOCK.ACQUIRE", "seat:2", "other", 600_000)
+        late = guests.submit(book, 2)
+        eventually("the request waits", lambda: server.waiters("seat:2"))
+        web.terminate()
+        time.sleep(0.3)
+        server.call("DEL", "seat:2")
+        assert late.result() == 200, "a graceful shutdown lets the request finish"
