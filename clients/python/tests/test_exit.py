@@ -8,7 +8,6 @@ import pytest
 from servers import Server, eventually
 from support import Run, holder
 
-
 SLOW_ENDS = [
     "die = signal.raise_signal; signal.raise_signal = lambda number: (time.sleep(0.04), die(number)); die(15)",
     "late.append(lambda: time.sleep(0.2))",
