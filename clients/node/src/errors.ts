@@ -1,0 +1,60 @@
+/** The base of this package's errors. */
+export class LockError extends Error {
+  override name = 'LockError';
+}
+
+/** The lock was lost. Stop writing, because somebody else may hold it now. */
+export class LostError extends LockError {
+  override name = 'LostError';
+}
+
+/** Somebody else held the lock until the wait ended. */
+export class TakenError extends LockError {
+  override name = 'TakenError';
+}
+
+/** The server grants no locks at the moment, because it may not know all of them. */
+export class QuarantineError extends LockError {
+  override name = 'QuarantineError';
+}
+
+/** The request would wait for somebody who waits for an enclosing lock. */
+export class DeadlockError extends LockError {
+  override name = 'DeadlockError';
+}
+
+/** The work of a lock has requested a key that it already holds. */
+export class NestedError extends LockError {
+  override name = 'NestedError';
+}
+
+const TEMPORARY =
+  /^(MOVED|ASK|LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|NOREPLICAS|BUSY|QUARANTINE|WRONGTYPE) /;
+
+export function textOf(error: unknown): string {
+  if (error instanceof AggregateError) return error.errors.map(textOf).join(', ');
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Whether the server sent this error. After any other error, the command may or may not have run. */
+export function isRefusal(error: unknown): boolean {
+  return /^[A-Z]{3,} /.test(textOf(error));
+}
+
+export function isTemporaryRefusal(error: unknown): boolean {
+  return TEMPORARY.test(textOf(error));
+}
+
+export function hasCode(error: unknown, code: string): boolean {
+  return textOf(error).startsWith(code + ' ');
+}
+
+/** Turns the error of a request into an error of this package. */
+export function explain(cause: unknown, label: string): LockError {
+  if (cause instanceof LockError) return cause;
+  const say = (Kind: typeof LockError, text: string) => new Kind(`${label}: ${text}`, { cause });
+  if (hasCode(cause, 'ERR unknown command')) return say(LockError, 'this server has not loaded redis-lock');
+  if (hasCode(cause, 'WRONGTYPE')) return say(TakenError, 'held by a client of another kind: try again');
+  if (hasCode(cause, 'QUARANTINE')) return say(QuarantineError, `the server grants no locks: ${textOf(cause)}`);
+  return say(hasCode(cause, 'DEADLOCK') ? DeadlockError : LockError, textOf(cause));
+}

@@ -1,0 +1,68 @@
+// Frees locks and queue positions at the end of the process. The event loop must not run any more, because the work
+// would go on without its lock. So a thread sends the commands while the main thread stands still.
+
+import { Worker } from 'node:worker_threads';
+import type { Address, Command, Driver } from './drivers/driver';
+import { textOf } from './errors';
+import { atExit } from './exit';
+import { now } from './time';
+
+/** The longest time for which releasing holds anybody up. */
+export const RELEASE_MS = 500;
+
+// A string survives bundlers, which would miss a file of its own.
+const COURIER = `
+  const { letters, done } = require('node:worker_threads').workerData;
+  Promise.allSettled(letters.map(({ socket, tls, text }) => new Promise((resolve) => {
+    require(tls ? 'node:tls' : 'node:net').connect(socket).on('error', resolve).on('end', resolve).resume().write(text);
+  }))).then(() => {
+    Atomics.store(done, 0, 1);
+    Atomics.notify(done, 0);
+  });`;
+
+type Farewell = () => Command | undefined;
+
+const pending = new Map<Driver, Set<Farewell>>();
+
+/** Sends a command at the end of the process, unless the returned function is called first. */
+export function sendAtExit(driver: Driver, farewell: Farewell): () => void {
+  atExit(sendAll);
+  const farewells = pending.get(driver) ?? new Set();
+  pending.set(driver, farewells.add(farewell));
+  return () => {
+    if (farewells.delete(farewell) && farewells.size === 0) pending.delete(driver);
+  };
+}
+
+function encode(command: Command): string {
+  const words = command.map((word) => `$${Buffer.byteLength(word)}\r\n${word.toString()}\r\n`);
+  return `*${words.length}\r\n${words.join('')}`;
+}
+
+function letterTo({ socket, tls, username, password, db }: Address, commands: Command[]): object {
+  const login: Command[] = [];
+  if (username || password) login.push(['AUTH', username || 'default', password ?? '']);
+  if (db) login.push(['SELECT', String(db)]);
+  return { socket, tls, text: [...login, ...commands].map(encode).join('') + encode(['QUIT']) };
+}
+
+function startCourier([driver, farewells]: [Driver, Set<Farewell>]): Int32Array | undefined {
+  const commands = [...farewells].map((farewell) => farewell()).filter((command) => command !== undefined);
+  // Each master of a cluster gets all commands, and refuses those for the slots of others.
+  const letters = driver.addresses().map((address) => letterTo(address, commands));
+  if (commands.length === 0 || letters.length === 0) return;
+  const done = new Int32Array(new SharedArrayBuffer(4));
+  try {
+    new Worker(COURIER, { eval: true, execArgv: [], env: {}, workerData: { letters, done } });
+    return done;
+  } catch (error) {
+    console.error(`redis-lock: the locks of this process stay until their leases expire: ${textOf(error)}`);
+  }
+}
+
+function sendAll(): void {
+  const end = now() + RELEASE_MS;
+  for (const done of [...pending].map(startCourier)) {
+    if (done) Atomics.wait(done, 0, 0, end - now());
+  }
+}

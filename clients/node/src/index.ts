@@ -1,0 +1,6 @@
+export type { RedisClient } from './drivers';
+export { DeadlockError, LockError, LostError, NestedError, QuarantineError, TakenError } from './errors';
+export type { Hold } from './hold';
+export { Locks, type Work } from './locks';
+export type { Keys, Options } from './options';
+export type { LockSignal } from './signal';

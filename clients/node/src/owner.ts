@@ -1,0 +1,21 @@
+import { randomBytes } from 'node:crypto';
+import { hostname } from 'node:os';
+
+export function uniqueName(name: string): string {
+  return [hostname().slice(0, 100), process.pid, name.slice(0, 100), randomBytes(9).toString('base64url')].join(':');
+}
+
+/** A unit of work: a lock and the locks that are nested in it. */
+export interface Owner {
+  readonly name: string;
+  /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
+  readonly keys: Set<string>;
+}
+
+/** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
+export function ownerFor(keys: readonly string[], name: string, enclosing: Owner | undefined): Owner {
+  const usable = enclosing && !keys.some((key) => enclosing.keys.has(key));
+  const owner = usable ? enclosing : { name: uniqueName(name), keys: new Set<string>() };
+  for (const key of keys) owner.keys.add(key);
+  return owner;
+}

@@ -1,0 +1,58 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { Queue } from 'bullmq';
+import { host } from './clients';
+import { eventually, ROOT, suite, times } from './scene';
+
+const RECIPES = process.env.RECIPES ?? `${ROOT}/docs/RECIPES.md`;
+
+/** The first program after a heading, for the server on this port. */
+function programOf(page: string, heading: string, port: number): string {
+  const code = readFileSync(page, 'utf8').split(heading)[1]?.match(/```js\n(.*?)```/s)?.[1] ?? '';
+  assert.match(code, /localhost:6379/, `${page} has no program under ${heading}`);
+  return code.replace('localhost:6379', `${host}:${port}`);
+}
+
+suite('programs with ioredis', {
+  async README(scene) {
+    const { port, redis } = await scene.server();
+    const program = scene.node(programOf(`${ROOT}/clients/node/README.md`, '# redis-lock', port));
+    assert.equal(await program.ended, 0, program.output);
+    assert.deepEqual(await redis.keys('*'), ['seat:42:guest']);
+  },
+
+  async BullMQ(scene) {
+    const server = await scene.server();
+    await server.take('account:7');
+    const queue = new Queue('deposits', { connection: { host, port: server.port } });
+    await times(10, () => queue.add('deposit', { id: 7, amount: 5 }));
+    await queue.close();
+    const program = scene.node(programOf(RECIPES, '## A BullMQ worker', server.port));
+    await server.waiters('account:7', 10);
+    program.child.kill('SIGTERM');
+    await server.free('account:7');
+    assert.equal(await program.ended, 0, program.output);
+    assert.equal(await server.redis.get('balance:7'), '50');
+  },
+}, ['ioredis']);
+
+suite('programs with node-redis', {
+  async Express(scene) {
+    const server = await scene.server();
+    const listen = `0, '${host}', function () { console.log('port ' + this.address().port); }`;
+    const program = scene.node(programOf(RECIPES, '## An Express handler', server.port).replace(/3000, '.*'/, listen));
+    assert.ok(await program.prints(/port \d+\n/), program.output);
+    const url = `http://${host}:${/port (\d+)/.exec(program.output)?.[1]}/seats/1/alice`;
+    const book = async (signal?: AbortSignal) => (await fetch(url, { method: 'POST', signal })).status;
+
+    await server.take('seat:1');
+    const browser = new AbortController();
+    const left = assert.rejects(book(browser.signal));
+    await server.waiters('seat:1', 1);
+    browser.abort();
+    await left;
+    await eventually('it leaves before its wait ends', async () => !(await server.info('seat:1', 'waiters')), 4000);
+    await server.free('seat:1');
+    assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
+  },
+}, ['node-redis']);

@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { host, type Target } from './clients';
+import { LONG, Program, type Scene, type Server, suite } from './scene';
+
+/** Runs the code in a process that holds a lock, and checks how the process ends, and that the lock is then free. */
+async function ends(scene: Scene, code: string, status: unknown, server?: Server, target?: Target): Promise<void> {
+  const { port, redis } = server ?? (await scene.server());
+  // Freeing has a time limit, which a busy machine can miss.
+  for (const key of 'abc') {
+    const program = scene.withLocks(target ?? { port }, `
+      const hold = await locks.acquire('${key}');
+      const terminate = () => process.kill(process.pid, 'SIGTERM');
+      ${code}`);
+    assert.equal(await program.ended, status, program.output);
+    if (!(await redis.exists(key))) return;
+  }
+  assert.fail('the lock stays behind');
+}
+
+suite('the end of the process', {
+  'the end of the program': (scene) => ends(scene, 'close()', 0),
+
+  async 'TLS, a password and a database'(scene) {
+    const folder = scene.folder();
+    const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=test';
+    await new Program('openssl', [...request.split(' '), '-addext', `subjectAltName=IP:${host}`], folder).ended;
+    const server = await scene.server(
+      `tls-port {port2}\ntls-cert-file ${folder}/cert\ntls-key-file ${folder}/key\ntls-auth-clients no`,
+      'user app on >sécret ~* &*:grants:* +@all',
+    );
+    await server.redis.call('ACL', 'SETUSER', 'default', '-lock.release');
+    await server.redis.select(3);
+    const ca = readFileSync(`${folder}/cert`, 'utf8');
+    const target = { port: server.port + 1, ca, username: 'app', password: 'sécret', db: 3 };
+    await ends(scene, `await hold.guard('SET', 'n', 1); terminate()`, 'SIGTERM', server, target);
+    assert.equal(await server.redis.get('n'), '1');
+  },
+
+  async Sentinel(scene) {
+    const master = await scene.server();
+    const { port } = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 1`);
+    await ends(scene, `await hold.guard('SET', 'n', 1); close()`, 0, master, { port, kind: 'sentinel' });
+  },
+});
+
+suite('signals and exits', {
+  'an uncaught error': (scene) => ends(scene, 'throw new Error()', 1),
+
+  'a program that handles the signal keeps its lock': (scene) => ends(scene, `
+    process.prependOnceListener('SIGTERM', () => setTimeout(async () => {
+      await hold.guard('SET', 'n', 1);
+      process.exit(7);
+    }, 200));
+    terminate();`, 7),
+
+  'a library that ends the process only as the last listener': (scene) => ends(scene, `
+    process.on('SIGTERM', function last() {
+      if (process.listenerCount('SIGTERM') === 1) process.off('SIGTERM', last), terminate();
+    });
+    terminate();`, 'SIGTERM'),
+
+  async 'atLeast outlives the process'(scene) {
+    const server = await scene.server();
+    await ends(scene, `await locks.acquire('job', { atLeast: ${2 * LONG}, shared: true }); process.exit()`, 0, server);
+    assert.equal(await server.redis.exists('job'), 1);
+  },
+
+  async 'a frozen server does not stop the exit'(scene) {
+    const server = await scene.server();
+    const program = scene.withLocks({ port: server.port }, `await locks.acquire('k'); console.log('held');`);
+    assert.ok(await program.prints(/held/));
+    server.program.child.kill('SIGSTOP');
+    program.child.kill('SIGINT');
+    assert.equal(await program.ended, 'SIGINT');
+  },
+}, ['ioredis']);

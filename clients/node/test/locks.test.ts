@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DeadlockError, Locks, LostError, NestedError, TakenError } from 'redis-lock-client';
+import { ignore } from './clients';
+import { aborted, LONG, suite, times } from './scene';
+
+const never = () => assert.fail('the work must not run');
+
+suite('locks', {
+  async 'await using releases all keys'(scene) {
+    const { redis, locks } = await scene.simple();
+    {
+      await using hold = await locks.acquire(['a', 'b', 'a']);
+      assert.equal(await redis.exists('a', 'b'), 2);
+      assert.equal(await hold.guard('INCRBY', 'n', 2), 2);
+      await assert.rejects(hold.run(() => locks.acquire(['c', 'b'])), NestedError);
+    }
+    assert.deepEqual(await redis.keys('*'), ['n']);
+  },
+
+  async 'an error of the work releases the lock, and the token is then refused'(scene) {
+    const { redis, locks } = await scene.simple();
+    let old = 0;
+    const done = locks.using('k', (_, token) => {
+      old = token;
+      throw new RangeError();
+    });
+    await assert.rejects(done, RangeError);
+    await assert.rejects(locks.guard('k', old, 'SET', 'n', 1), LostError);
+    assert.equal(await redis.dbsize(), 0);
+  },
+
+  async 'options reach the server'(scene) {
+    const { server, locks } = await scene.simple();
+    await times(3, () => locks.acquire('readers', { shared: true }));
+    await times(2, () => locks.acquire('two', { limit: 2, name: 'booking', cooldown: 777 }));
+    await assert.rejects(locks.acquire('two', { limit: 2, wait: 0 }), TakenError);
+    assert.match(String(await server.info('two', 'owner')), /:\d+:booking:/);
+    assert.equal(await server.info('two', 'cooldown-ms'), 777);
+  },
+
+  async 'bad input'(scene) {
+    const { locks } = await scene.simple();
+    const bad = [{ ttl: 0 }, { ttl: '5s' }, { wait: NaN }, { retryCount: 3 }, { shared: true, limit: 2 }, null];
+    for (const options of bad) await assert.rejects(locks.using('k', options as never, never), TypeError);
+    for (const keys of [[], [1], undefined]) await assert.rejects(locks.acquire(keys as never), /keys must be/);
+    await assert.rejects(locks.using('k', 5000 as never), /using\(keys, work\)/);
+    await assert.rejects(locks.guard('k', 1, 'SET', 'n', undefined as never), /guard needs/);
+    assert.throws(() => new Locks([] as never), /one client of ioredis or node-redis/);
+  },
+
+  async 'atLeast survives an error, and is checked before the work'(scene) {
+    const { server, locks } = await scene.simple();
+    await assert.rejects(locks.using('k', { atLeast: 2 * LONG }, () => Promise.reject(new RangeError())), RangeError);
+    assert.ok(Number(await server.info('k', 'ttl-ms')) > LONG);
+    await assert.rejects(locks.using('long', { atLeast: 1e10 }, never), /max-ttl-ms/);
+  },
+
+  async 'a signal stops the work, but keeps the lock'(scene) {
+    const { redis, locks } = await scene.simple();
+    const controller = new AbortController();
+    const options = { signal: controller.signal };
+    await locks.using('k', options, ignore);
+    assert.equal(getEventListeners(controller.signal, 'abort').length, 0);
+    await locks.using('k', options, async (signal) => {
+      setImmediate(() => controller.abort(new RangeError()));
+      await assert.rejects(sleep(LONG, null, { signal }), { name: 'AbortError' });
+      assert.equal(await redis.exists('k'), 1);
+    });
+    await assert.rejects(locks.using('k', options, never), RangeError);
+  },
+
+  async 'a blocked event loop hides no loss'(scene) {
+    const { server } = await scene.simple();
+    const program = scene.withLocks({ port: server.port }, `
+      import assert from 'node:assert/strict';
+      const holds = await Promise.all([...'abcde'].map((key) => locks.acquire(key, { ttl: 1500, cooldown: ${LONG} })));
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1600);
+      assert.ok(holds[0].signal.aborted && holds[1].signal.reason && holds[2].signal.error);
+      assert.throws(() => holds[3].signal.throwIfAborted(), /expired/);
+      await assert.rejects(holds[4].release(), /expired/);
+      close();`);
+    assert.equal(await program.ended, 0, program.output);
+    assert.equal(await server.redis.dbsize(), 5, 'a lost lock keeps its cooldown');
+  },
+
+  async 'work that hangs on a frozen server does not hold the caller up'(scene) {
+    const { server, locks } = await scene.simple();
+    const done = locks.using('k', 1500, (_, token) => {
+      server.program.child.kill('SIGSTOP');
+      return locks.guard('k', token, 'SET', 'n', 1);
+    });
+    await assert.rejects(done, LostError);
+  },
+
+  async 'the release finds a loss that was not reported'(scene) {
+    const { redis, locks } = await scene.simple('user default on nopass ~* resetchannels +@all');
+    await assert.rejects(locks.using('k', () => redis.del('k')), LostError);
+    await assert.rejects(locks.using('k', () => redis.set('k', 'text')), LostError);
+  },
+});
+
+suite('nested locks', {
+  async 'sibling tasks take turns'(scene) {
+    const { redis, locks } = await scene.simple();
+    const add = () => locks.using('k', async () => redis.set('n', Number(await redis.get('n')) + 1));
+    await locks.using('outer', () => times(10, add));
+    assert.equal(await redis.get('n'), '10');
+  },
+
+  async 'a cancelled wait does not bar the key, and atLeast does'(scene) {
+    const { server, locks } = await scene.simple();
+    await server.take('k');
+    await locks.using('outer', async () => {
+      await assert.rejects(locks.acquire('k', { wait: 50 }));
+      await server.free('k');
+      for (const key of ['k', 'once']) await locks.using(key, { wait: 0, atLeast: LONG }, ignore);
+      await assert.rejects(locks.acquire('once', { wait: 0 }), TakenError);
+    });
+  },
+
+  async 'a repeated request finds the deadlock again'(scene) {
+    const { redis, server, locks } = await scene.simple();
+    await server.take('b');
+    await locks.using('a', async () => {
+      await redis.call('LOCK.ACQUIRE', 'a', 'other', LONG, 'QUEUE', LONG);
+      for (let turn = 0; turn < 2; turn++) await assert.rejects(locks.acquire('b'), DeadlockError);
+    });
+  },
+
+  async 'the loss of the outer lock stops inner waits and work'(scene) {
+    const { redis, server, locks } = await scene.simple();
+    await server.take('taken');
+    const outer = await locks.acquire('outer');
+    const inner = await outer.run(() => locks.acquire('inner'));
+    const waiter = assert.rejects(outer.run(() => locks.using('taken', never)), LostError);
+    await Promise.all([redis.del('outer'), waiter, aborted(inner.signal)]);
+  },
+
+  async 'released locks and locks of other clients enclose nothing'(scene) {
+    const [{ locks }, other] = [await scene.simple(), await scene.simple()];
+    await using hold = await locks.acquire('k');
+    await hold.run(async () => {
+      await other.locks.using('k', ignore);
+      await hold.release();
+      await locks.using('k', ignore);
+    });
+  },
+});
