@@ -3,7 +3,6 @@ package redsync
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha1"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-redsync/redsync/v4/redis"
@@ -241,109 +240,9 @@ func (m *Mutex) abandon(ctx context.Context, value string) {
 // timeout returns the maximum time to wait for a reply.
 func (m *Mutex) timeout() time.Duration { return time.Duration(float64(m.expiry) * m.timeoutFactor) }
 
-// ask sends a command to all servers at the same time, and returns the positive replies by server index. It does not
-// wait for the last replies if a majority has already granted the same token.
-func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]int64, error) {
-	type reply struct {
-		node   int
-		number int64
-		err    error
-	}
-	replies := make(chan reply, len(m.pools))
-	timeout := m.timeout()
-	for node, pool := range m.pools {
-		go func() {
-			limited := ctx
-			if len(m.pools) > 1 {
-				// The last servers should grant the lock even if the caller of Lock has its lock and ends ctx.
-				limited = context.WithoutCancel(ctx)
-			}
-			// If there is only one server, LOCK.EXTEND and LOCK.RELEASE need its reply, so they have no time limit.
-			if len(m.pools) > 1 || command == "LOCK.ACQUIRE" {
-				var cancel context.CancelFunc
-				limited, cancel = context.WithTimeout(limited, timeout)
-				defer cancel()
-			}
-			number, err := eval(limited, pool, append([]any{m.name, command}, args...))
-			replies <- reply{node, number, err}
-		}()
-	}
-	numbers := map[int]int64{}
-	var taken []int
-	var errs error
-	var late <-chan time.Time // A single server has no time limit: without its reply, there is no result.
-	if len(m.pools) > 1 {
-		late = time.After(timeout)
-	}
-	for open := len(m.pools); open > 0; open-- {
-		select {
-		case r := <-replies:
-			switch {
-			case r.err != nil:
-				errs = errors.Join(errs, &RedisError{Node: r.node, Err: r.err})
-			case r.number <= 0:
-				if m.position != -r.number {
-					m.position, m.moved = -r.number, time.Now()
-				}
-				taken = append(taken, r.node)
-				errs = errors.Join(errs, &ErrNodeTaken{Node: r.node})
-			default:
-				numbers[r.node] = r.number
-			}
-		case <-late:
-			errs = errors.Join(errs, errors.New("redsync: a server does not answer"))
-			open = 0
-		case <-ctx.Done():
-			errs = errors.Join(errs, ctx.Err())
-			open = 0
-		}
-		if m.failFast && max(len(numbers), len(taken)) >= m.quorum ||
-			command != "LOCK.RELEASE" && m.agreed(numbers) != 0 {
-			break
-		}
-	}
-	if len(taken) >= m.quorum {
-		return numbers, &ErrTaken{Nodes: taken}
-	}
-	return numbers, errs
-}
-
-// redsync's connection pools can run Lua scripts, but not the commands of a module, such as LOCK.ACQUIRE.
-var script = redis.NewScript(1, source, fmt.Sprintf("%x", sha1.Sum([]byte(source))))
-
-// The Lua script returns the reply of the lock command. For a waiter, the script returns the position in the wait queue
-// as a negative number.
-const source = `local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))
-if reply or ARGV[4] ~= 'QUEUE' then return reply end
-local info = redis.call('LOCK.INFO', KEYS[1], 'OWNER', ARGV[2])
-local waiter = info[#info][1]
-return waiter and -waiter[2]`
-
-func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
-	conn, err := pool.Get(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	reply, err := conn.Eval(script, args...)
-	switch {
-	case err == nil:
-		number, _ := reply.(int64)
-		return number, nil
-	case strings.Contains(err.Error(), "WRONGTYPE"): // held by a program that still uses redsync
-		if args[1] == "LOCK.FENCE" {
-			return 1, nil
-		}
-		return 0, nil
-	case strings.Contains(err.Error(), "nknown Redis command"):
-		return 0, fmt.Errorf("this server has not loaded redis-lock: %w", err)
-	}
-	return 0, err
-}
-
-func genValue() (string, error) {
+var genValue = sync.OnceValues(func() (string, error) {
 	host, _ := os.Hostname()
 	return fmt.Sprintf("%.100s:%d:%.200s", host, os.Getpid(), filepath.Base(os.Args[0])), nil
-}
+})
 
 func unique(prefix string) string { return prefix + ":" + rand.Text()[:13] }

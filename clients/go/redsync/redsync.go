@@ -104,8 +104,8 @@ func WithDriftFactor(factor float64) Option {
 }
 
 // WithTimeoutFactor sets the maximum time to wait for a reply, as a fraction of the lease. The default is 0.05. With a
-// single server, the limit applies only to Lock and TryLock, and only if the option ContextTimeoutEnabled of go-redis is
-// set. For the other methods, set the timeouts of the Redis client.
+// single server, the limit applies only to Lock and TryLock, and only if the option ContextTimeoutEnabled of go-redis
+// is set. For the other methods, set the timeouts of the Redis client.
 func WithTimeoutFactor(factor float64) Option {
 	return OptionFunc(func(m *Mutex) { m.timeoutFactor = factor })
 }

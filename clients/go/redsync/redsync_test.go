@@ -39,14 +39,20 @@ type server struct {
 
 // startServer starts a server that loads redis-lock. The environment variables REDIS_SERVER and REDIS_LOCK_MODULE set
 // the paths of the server and the module.
-func startServer(t *testing.T) *server {
+func startServer(t testing.TB) *server {
 	t.Helper()
 	module, err := filepath.Abs(cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so"))
 	check(t, err)
+	return startProcess(t, "--loadmodule", module)
+}
+
+func startProcess(t testing.TB, args ...string) *server {
+	t.Helper()
 	for range 10 {
 		port := fmt.Sprint(20000 + rand.IntN(10000))
 		command := exec.Command(cmp.Or(os.Getenv("REDIS_SERVER"), "redis-server"), "--port", port,
-			"--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir(), "--loadmodule", module)
+			"--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir())
+		command.Args = append(command.Args, args...)
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		check(t, command.Start())
 		s := &server{redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + port}), "127.0.0.1:" + port, command.Process}
@@ -78,7 +84,7 @@ func start(t *testing.T, count int) ([]*server, *redsync.Redsync) {
 	return servers, redsync.New(all...)
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +97,7 @@ func lock(t *testing.T, m *redsync.Mutex) *redsync.Mutex {
 	return m
 }
 
-func unlock(t *testing.T, m mutex) {
+func unlock(t testing.TB, m mutex) {
 	t.Helper()
 	if ok, err := m.Unlock(); !ok || err != nil {
 		t.Fatal(ok, err)
@@ -155,6 +161,13 @@ func TestOldAndNewProgramsExcludeEachOther(t *testing.T) {
 		}
 		return rs.NewMutex("key", redsync.WithRetryDelay(2*time.Millisecond))
 	})
+}
+
+func TestAMissingModuleIsNamed(t *testing.T) {
+	err := redsync.New(goredis.NewPool(startProcess(t).Client)).NewMutex("key").TryLock()
+	if err == nil || !strings.Contains(err.Error(), "this server has not loaded redis-lock") {
+		t.Error(err)
+	}
 }
 
 func TestTheSameValueDoesNotShareTheLock(t *testing.T) {
@@ -350,7 +363,7 @@ func TestLockNeedsOneRequestToEachServer(t *testing.T) {
 
 // waitForClock waits until the server grants tokens with the current time. For two seconds after its start, a server
 // grants larger tokens.
-func waitForClock(t *testing.T, s *server) {
+func waitForClock(t testing.TB, s *server) {
 	t.Helper()
 	sinceStart := func() int64 { return time.Since(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).Milliseconds() }
 	for key := range 1000 {
