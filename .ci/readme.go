@@ -1,4 +1,4 @@
-// Calls the function `book`, which the script .ci/clients copies from README.md.
+// Calls the function `book`, which the script .ci/client-go copies from README.md.
 package main
 
 import (
@@ -20,4 +20,3 @@ func main() {
 		log.Fatal("the seat is not booked, or is still locked")
 	}
 }
-

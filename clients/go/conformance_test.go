@@ -2,6 +2,7 @@ package redislock_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ var scenarios = map[string]func(t *testing.T){
 func TestConformance(t *testing.T) {
 	table, err := os.ReadFile("../conformance/README.md")
 	check(t, err)
+	table, _, _ = bytes.Cut(table, []byte("## With real processes")) // These run with internal/worker.
 	names := regexp.MustCompile(`(?m)^\| ([a-z][a-z-]*) \|`).FindAllSubmatch(table, -1)
 	for _, name := range names[1:] { // The first match is the table header.
 		t.Run(string(name[1]), func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -22,6 +23,14 @@ var (
 	// server may not know all locks. A caller that waits gets the lock after the quarantine. If the maximum wait ends
 	// first, the error is ErrTaken too.
 	ErrQuarantine = errors.New("redislock: the server is in quarantine")
+
+	// ErrDeadlock means that a nested lock would wait for somebody who waits for an enclosing lock. The enclosing locks
+	// are still held. Release them, so that the others can continue.
+	ErrDeadlock = errors.New("redislock: deadlock")
+
+	// ErrNested means that the work of a lock has requested the same key again, and would wait for itself. The
+	// enclosing lock is still held. After [WithWait] or [Mutex.TryLock], the error is ErrTaken too.
+	ErrNested = errors.New("redislock: an enclosing lock already holds this key")
 )
 
 // failure is an error with a text of its own. Callers can test for each of its causes.
@@ -40,6 +49,12 @@ func explain(err error) error {
 	switch {
 	case redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("this server has not loaded redis-lock: %w", err)
+	case redis.HasErrorPrefix(err, "WRONGTYPE"):
+		return &failure{"held by a client of another kind: try again", []error{ErrTaken, err}}
+	case redis.HasErrorPrefix(err, "DEADLOCK"):
+		return &failure{err.Error(), []error{ErrDeadlock, err}}
+	case redis.HasErrorPrefix(err, "ttl-ms must be"):
+		return fmt.Errorf("the time of WithTTL or WithAtLeast is too long for this server: %w", err)
 	case redis.HasErrorPrefix(err, "QUARANTINE"):
 		left := cmp.Or(milliseconds.FindString(err.Error()), "moment")
 		text := "the server grants no locks for another " + left +
@@ -47,6 +62,14 @@ func explain(err error) error {
 		return &failure{text, []error{ErrQuarantine, err}}
 	}
 	return err
+}
+
+// nested returns the error of a call that would wait for an enclosing lock.
+func nested(wait time.Duration) error {
+	if wait == forever {
+		return ErrNested
+	}
+	return &failure{ErrNested.Error(), []error{ErrNested, ErrTaken}}
 }
 
 // afterWait returns the error of a wait that ended for the given reason. The server returned the error trouble to the
@@ -60,6 +83,15 @@ func afterWait(reason, trouble error) error {
 	}
 	return fmt.Errorf("%w; the last error was: %w", reason, trouble)
 }
+
+// isRefusal reports whether the error is a reply of the server. After any other error, the command may still run.
+func isRefusal(err error) bool { return errors.As(err, new(redis.Error)) }
+
+// Older versions of the module know NOTIFY only together with QUEUE, and answer with a syntax error.
+var notifyRefusal = regexp.MustCompile(`^(ERR syntax error: '?|(NOPERM|CROSSSLOT) .*the channel of )NOTIFY`)
+
+// refusesNotify reports whether the server has refused a command because of its option NOTIFY.
+func refusesNotify(err error) bool { return err != nil && notifyRefusal.MatchString(err.Error()) }
 
 // isTemporary reports whether the client should repeat its request after this error.
 func isTemporary(err error) bool {

@@ -18,6 +18,8 @@ func (c *Client) Guard(ctx context.Context, key string, token int64, write ...an
 	err := c.redis.Process(ctx, command{cmd, true})
 	if redis.HasErrorPrefix(err, "STALE") || err != nil && errors.Is(context.Cause(ctx), ErrLost) {
 		cmd.SetErr(fmt.Errorf("%w: %w", ErrLost, err))
+	} else if redis.HasErrorPrefix(err, "unknown command") {
+		cmd.SetErr(explain(err))
 	}
 	return cmd
 }

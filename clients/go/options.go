@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -16,13 +17,16 @@ type settings struct {
 	ttl      time.Duration
 	wait     time.Duration
 	cooldown time.Duration
+	atLeast  time.Duration
 	mode     []any
+	holders  int // how many holders the mode allows
 }
 
 const forever = time.Duration(-1)
 
 func newSettings(key string, options ...[]Option) settings {
 	s := settings{keys: []string{key}, name: filepath.Base(os.Args[0]), ttl: 30 * time.Second, wait: forever}
+	s.holders = 1
 	for _, group := range options {
 		for _, option := range group {
 			option(&s)
@@ -31,12 +35,21 @@ func newSettings(key string, options ...[]Option) settings {
 	return s
 }
 
-// check rejects a ttl below 100 ms, because the caller has probably forgotten the unit, as in WithTTL(30).
+// check rejects times whose unit the caller has probably forgotten, as in WithTTL(30).
 func (s *settings) check() error {
 	if s.ttl < 100*time.Millisecond {
 		return fmt.Errorf("the ttl is %v, but must be at least 100ms; for 30 seconds write 30*time.Second", s.ttl)
 	}
+	if s.atLeast != 0 && s.atLeast < time.Millisecond {
+		return fmt.Errorf("WithAtLeast needs 1ms or more, not %v; for 10 minutes write 10*time.Minute", s.atLeast)
+	}
 	return nil
+}
+
+// validUntil returns the deadline of a lease that the client requested at the given time. The deadline includes a
+// safety margin, because the clocks of client and server may run at different speeds.
+func (s *settings) validUntil(asked instant) instant {
+	return asked.add(s.ttl - s.ttl/100 - 2*time.Millisecond)
 }
 
 // WithTTL sets the length of the lease, which is at least 100 ms, and 30 s by default. The package extends the lease
@@ -49,17 +62,24 @@ func WithWait(wait time.Duration) Option { return func(s *settings) { s.wait = m
 
 // WithShared acquires the lock in shared mode. Several callers can hold a lock in shared mode at the same time, for
 // example to read data.
-func WithShared() Option { return func(s *settings) { s.mode = []any{"SHARED"} } }
+func WithShared() Option {
+	return func(s *settings) { s.mode, s.holders = []any{"SHARED"}, math.MaxInt }
+}
 
 // WithLimit allows up to n holders at the same time, where n is from 1 to 1,024.
-func WithLimit(n int) Option { return func(s *settings) { s.mode = []any{"LIMIT", n} } }
+func WithLimit(n int) Option { return func(s *settings) { s.mode, s.holders = []any{"LIMIT", n}, n } }
 
 // WithCooldown keeps the key locked for some time after a lease has expired, because the old holder may still write.
 func WithCooldown(cooldown time.Duration) Option { return func(s *settings) { s.cooldown = cooldown } }
+
+// WithAtLeast keeps the key locked for at least this long after the grant, even if the work ends earlier, fails or
+// crashes. Together with WithWait(0), it makes a job run on only one of several hosts whose timers differ.
+func WithAtLeast(d time.Duration) Option { return func(s *settings) { s.atLeast = d } }
 
 // WithKeys locks additional keys together with the first key, in one atomic step. Callers that lock all their keys in
 // one step cannot deadlock.
 func WithKeys(keys ...string) Option { return func(s *settings) { s.keys = append(s.keys, keys...) } }
 
-// WithName sets the name that each owner contains. The default is the name of the program.
+// WithName sets the name that each owner contains. The default is the name of the program. A nested lock
+// normally has the owner of the enclosing lock.
 func WithName(name string) Option { return func(s *settings) { s.name = name } }

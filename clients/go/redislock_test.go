@@ -31,6 +31,7 @@ func TestErrorsExplainWhatToDo(t *testing.T) {
 	locks := redislock.New(plain.Client)
 	expectError(t, locks.Do(t.Context(), "key", nothing), "this server has not loaded redis-lock")
 	expectError(t, locks.Do(t.Context(), "key", nothing, redislock.WithTTL(30)), "for 30 seconds write 30*time.Second")
+	expectError(t, locks.Guard(t.Context(), "key", 1, "DEL", "data").Err(), "this server has not loaded redis-lock")
 	expectError(t, locks.Mutex("key").Unlock(), "unlocked")
 	plain.kill()
 	expectError(t, locks.Do(t.Context(), "key", nothing), "connection refused")
@@ -350,7 +351,7 @@ func TestALossIsReportedEvenIfTheFirstReleaseIsRefused(t *testing.T) {
 	server := startServer(t)
 	err := redislock.New(server.Client).Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
 		check(t, server.Del(ctx, "key").Err())
-		check(t, server.ConfigSet(ctx, "min-replicas-to-write", "1").Err())
+		check(t, server.ConfigSet(t.Context(), "min-replicas-to-write", "1").Err())
 		time.AfterFunc(100*time.Millisecond, func() {
 			_ = server.ConfigSet(context.Background(), "min-replicas-to-write", "0")
 		})
@@ -382,6 +383,7 @@ func TestALowMaximumTTL(t *testing.T) {
 
 // After a restart, a firewall can silently drop the packets of existing connections.
 func TestAHolderSurvivesTheSilentLossOfAllConnections(t *testing.T) {
+	t.Parallel()
 	proxy := startProxy(t, startServer(t).address)
 	client := redis.NewClient(&redis.Options{Addr: proxy.address})
 	defer client.Close()

@@ -13,7 +13,11 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
@@ -59,5 +63,28 @@ func main() {
 	address := flag.String("redis", "localhost:6379", "a server that has loaded redis-lock")
 	listen := flag.String("listen", "localhost:8080", "the address of this service")
 	flag.Parse()
-	log.Fatal(http.ListenAndServe(*listen, newService(*address)))
+	listener, err := net.Listen("tcp", *listen)
+	if err == nil {
+		err = serve(listener, newService(*address))
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// serve runs until SIGTERM or SIGINT. The signal cancels all requests, and serve waits until they have released their
+// locks and left the wait queue.
+func serve(listener net.Listener, handler http.Handler) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	server := &http.Server{Handler: handler, BaseContext: func(net.Listener) context.Context { return ctx }}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		stop() // A second signal ends the program at once.
+		return server.Shutdown(context.Background())
+	}
 }

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -84,6 +86,31 @@ func TestAbandonedRequestsLeaveTheQueue(t *testing.T) {
 	r.Do(t.Context(), "LOCK.RELEASE", "hits:lock", "somebody")
 	if hits, err := increment(t.Context(), service); hits != "1" {
 		t.Error("the next request got ", hits, err)
+	}
+}
+
+func TestSIGTERMEmptiesTheQueue(t *testing.T) {
+	r, service := start(t)
+	r.Do(t.Context(), "LOCK.ACQUIRE", "hits:lock", "somebody", 60_000)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	done, answer := make(chan error), make(chan string)
+	go func() { done <- serve(listener, service.Config.Handler) }()
+	go func() {
+		text, _ := increment(t.Context(), &httptest.Server{URL: "http://" + listener.Addr().String()})
+		answer <- text
+	}()
+	waitFor(t, r, "waiters:1")
+	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if err, text := <-done, <-answer; err != nil || text != "the counter is not available" {
+		t.Error(err, text)
+	}
+	if info := r.Do(t.Context(), "LOCK.INFO", "hits:lock").String(); !strings.Contains(info, "waiters:0") {
+		t.Error(info)
 	}
 }
 

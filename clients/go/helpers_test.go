@@ -1,0 +1,67 @@
+package redislock_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+)
+
+// lock locks a mutex until the end of the test. The context has a deadline, so that a test fails instead of hanging.
+func lock(t *testing.T, ctx context.Context, mutex *redislock.Mutex) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	t.Cleanup(cancel)
+	ctx, err := mutex.Lock(ctx)
+	check(t, err)
+	t.Cleanup(func() { _ = mutex.Unlock() })
+	return ctx
+}
+
+func inBackground(ctx context.Context, locks *redislock.Client, key string, options ...redislock.Option) <-chan error {
+	done := make(chan error, 1)
+	go func() { done <- locks.Do(ctx, key, nothing, options...) }()
+	return done
+}
+
+func expectKind(t *testing.T, err error, kinds ...error) {
+	t.Helper()
+	for _, kind := range kinds {
+		if !errors.Is(err, kind) {
+			t.Fatalf("%v instead of %q", err, kind)
+		}
+	}
+}
+
+// expectLoss deletes a key, and checks that the work is stopped.
+func expectLoss(t *testing.T, s *server, work context.Context, key string) {
+	t.Helper()
+	time.Sleep(300 * time.Millisecond) // The check after a new subscription would hide a missing message.
+	check(t, s.Del(t.Context(), key).Err())
+	<-work.Done()
+	expectKind(t, context.Cause(work), redislock.ErrLost)
+}
+
+func (s *server) lockInfo(t *testing.T, key string) map[any]any {
+	t.Helper()
+	info, err := s.Do(t.Context(), "LOCK.INFO", key).Result()
+	check(t, err)
+	return info.(map[any]any)
+}
+
+func (s *server) awaitWaiters(t *testing.T, key string, count int64) {
+	t.Helper()
+	eventually(t, "the queue has the expected length", func() bool { return s.lockInfo(t, key)["waiters"] == count })
+}
+
+// lease returns what is left of the lease of the first holder.
+func (s *server) lease(t *testing.T, key string) time.Duration {
+	t.Helper()
+	holders := s.lockInfo(t, key)["held-by"].([]any)
+	if len(holders) == 0 {
+		t.Fatal("nobody holds ", key)
+	}
+	return time.Duration(holders[0].(map[any]any)["ttl-ms"].(int64)) * time.Millisecond
+}

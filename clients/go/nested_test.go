@@ -1,0 +1,123 @@
+package redislock_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+)
+
+func TestADeadlockIsFoundAgainAfterARetry(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client)
+	a := locks.Mutex("a")
+	alice, bob := lock(t, t.Context(), a), lock(t, t.Context(), locks.Mutex("b"))
+	done := inBackground(bob, locks, "a")
+	s.awaitWaiters(t, "a", 1)
+	expectKind(t, locks.Do(alice, "b", nothing, redislock.WithWait(0)), redislock.ErrTaken)
+	for range 2 {
+		expectKind(t, locks.Do(alice, "b", nothing), redislock.ErrDeadlock)
+	}
+	check(t, a.Unlock())
+	check(t, <-done)
+}
+
+func TestTheSameKeyInsideItself(t *testing.T) {
+	locks := redislock.New(startServer(t).Client)
+	outer := locks.Mutex("key")
+	ctx := lock(t, lock(t, t.Context(), outer), locks.Mutex("between"))
+	err := locks.Do(ctx, "other", nothing, redislock.WithKeys("key"))
+	if !errors.Is(err, redislock.ErrNested) || errors.Is(err, redislock.ErrTaken) {
+		t.Error(err)
+	}
+	for _, wait := range []time.Duration{0, time.Hour} {
+		expectKind(t, locks.Do(ctx, "key", nothing, redislock.WithWait(wait)), redislock.ErrNested, redislock.ErrTaken)
+	}
+	_, err = outer.TryLock(ctx)
+	expectKind(t, err, redislock.ErrNested, redislock.ErrTaken)
+	expectKind(t, locks.Do(ctx, "key", nothing, redislock.WithShared()), redislock.ErrNested)
+	check(t, redislock.New(startServer(t).Client).Do(ctx, "key", nothing))
+	check(t, outer.Unlock())
+}
+
+func TestSharedAndLimitedLocksNestWhileThereIsRoom(t *testing.T) {
+	locks := redislock.New(startServer(t).Client)
+	modes := []redislock.Option{redislock.WithShared(), redislock.WithLimit(2)}
+	for _, mode := range modes {
+		outer := locks.Mutex("key", mode)
+		ctx := lock(t, t.Context(), outer)
+		for _, inner := range modes {
+			check(t, locks.Do(ctx, "key", func(ctx context.Context, _ int64) error {
+				expectKind(t, locks.Do(ctx, "key", nothing, redislock.WithLimit(2)), redislock.ErrNested)
+				return nil
+			}, inner))
+		}
+		expectKind(t, locks.Do(ctx, "key", nothing), redislock.ErrNested)
+		_, err := outer.Lock(ctx)
+		expectKind(t, err, redislock.ErrNested)
+		check(t, outer.Unlock())
+	}
+}
+
+func TestARetryWithTheContextOfAnEndedHold(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client, redislock.WithWait(0))
+	mutex := locks.Mutex("key")
+	released := lock(t, t.Context(), mutex)
+	check(t, mutex.Unlock())
+	lost := lock(t, context.WithoutCancel(released), mutex)
+	check(t, s.Del(t.Context(), "key").Err())
+	<-lost.Done()
+	again := locks.Mutex("key")
+	lock(t, context.WithoutCancel(lost), again)
+	expectKind(t, mutex.Unlock(), redislock.ErrLost)
+	check(t, again.Unlock())
+}
+
+func TestGoroutinesInsideOneLockExcludeEachOther(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client)
+	ctx, first := lock(t, t.Context(), locks.Mutex("outer")), locks.Mutex("key")
+	lock(t, ctx, first)
+	second := inBackground(ctx, locks, "key")
+	s.awaitWaiters(t, "key", 1)
+	check(t, first.Unlock())
+	check(t, <-second)
+}
+
+// Everybody locks "a" before "b", so there is no deadlock.
+func TestGoroutinesInsideOneLockCauseNoFalseDeadlock(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client)
+	a, b := locks.Mutex("a"), locks.Mutex("b")
+	leader, stranger := lock(t, t.Context(), locks.Mutex("leader")), lock(t, t.Context(), a)
+	lock(t, leader, b)
+	strangerDone := inBackground(stranger, locks, "b")
+	s.awaitWaiters(t, "b", 1)
+	expectKind(t, <-inBackground(leader, locks, "a", redislock.WithWait(300*time.Millisecond)), redislock.ErrTaken)
+	check(t, b.Unlock())
+	check(t, <-strangerDone)
+}
+
+func TestANestedLockAfterACancelledWait(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client)
+	ctx, other := lock(t, t.Context(), locks.Mutex("outer")), locks.Mutex("key")
+	lock(t, t.Context(), other)
+	expectKind(t, locks.Do(ctx, "key", nothing, redislock.WithWait(100*time.Millisecond)), redislock.ErrTaken)
+	s.awaitWaiters(t, "key", 0)
+	check(t, other.Unlock())
+	check(t, locks.Do(ctx, "key", nothing, redislock.WithWait(5*time.Second)))
+}
+
+func TestTheLossOfANestedLockLeavesTheOuterLock(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client, redislock.WithTTL(time.Hour))
+	outer := locks.Mutex("outer")
+	ctx := lock(t, t.Context(), outer)
+	expectLoss(t, s, lock(t, ctx, locks.Mutex("key")), "key")
+	check(t, ctx.Err())
+	expectLoss(t, s, ctx, "outer")
+}

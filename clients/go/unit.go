@@ -1,0 +1,69 @@
+package redislock
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+)
+
+// maxUsedKeys limits the memory of a unit that lasts as long as the program, such as that of a leader.
+const maxUsedKeys = 10_000
+
+// unit is a unit of work: a lock and the locks inside it. They have one owner, so that the server finds deadlocks.
+type unit struct {
+	owner    string
+	mu       sync.Mutex
+	requests int // those that wait or hold
+	// used contains the keys that the owner must not request: it would share a hold, or CANCEL has barred it.
+	used map[string]bool
+}
+
+// newUnit returns a unit that has one request, for these keys.
+func newUnit(name string, keys []string) *unit {
+	u := &unit{owner: newOwner(name), used: map[string]bool{}}
+	u.admit(keys, nil)
+	return u
+}
+
+// admit adds a request that is inside the holds outer. It returns false if the request needs an owner of its own.
+func (u *unit) admit(keys []string, outer []*hold) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	// The server assumes that an owner releases nothing while it waits. Goroutines that run side by side do, so with
+	// one owner they would get deadlock errors without a deadlock.
+	siblings := u.requests
+	for _, h := range outer {
+		if h.unit == u {
+			siblings--
+		}
+	}
+	isUsed := func(key string) bool { return u.used[key] }
+	if siblings > 0 || len(u.used) > maxUsedKeys || slices.ContainsFunc(keys, isUsed) {
+		return false
+	}
+	u.requests++
+	for _, key := range keys {
+		u.used[key] = true
+	}
+	return true
+}
+
+// dismiss removes a request. If reusable is true, the owner may request the keys again.
+func (u *unit) dismiss(keys []string, reusable bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.requests--
+	if reusable {
+		for _, key := range keys {
+			delete(u.used, key)
+		}
+	}
+}
+
+// newOwner returns a unique owner that contains the host name, the process ID and the given name.
+func newOwner(name string) string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.100s:%d:%.200s:%s", host, os.Getpid(), name, rand.Text()[:13])
+}
