@@ -7,7 +7,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 
 public final class Counter {
-  private static Void addOne() {
+  private static Void addOne() throws InterruptedException {
     try (var lock = new Lock("hits:lock")) {
       long hits = Long.parseLong(Lock.server.get("hits"));
       lock.write("SET", "hits", hits + 1);

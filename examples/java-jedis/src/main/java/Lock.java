@@ -2,12 +2,13 @@
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledFuture;
 import java.util.stream.Stream;
-import redis.clients.jedis.ConnectionPoolConfig;
+import redis.clients.jedis.CommandArguments;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.RedisClient;
 import redis.clients.jedis.exceptions.JedisDataException;
@@ -18,7 +19,14 @@ final class Lock implements AutoCloseable {
   static final int TTL_MS = 2_000;
   static final int WAIT_MS = 30_000;
   static RedisClient server;
-  private static final ScheduledExecutorService TIMER = Executors.newScheduledThreadPool(2);
+  private static final int POLL_MS = 20;
+  private static final Set<String> TEMPORARY =
+      Set.of("LOADING", "BUSY", "READONLY", "MASTERDOWN", "NOREPLICAS", "QUARANTINE", "WRONGTYPE");
+  private static final ScheduledExecutorService TIMER = Executors.newScheduledThreadPool(2, task -> {
+    var thread = new Thread(task, "lock-timer");
+    thread.setDaemon(true); // The timer must not keep the program, and its locks, alive.
+    return thread;
+  });
 
   private final String key;
   private final String owner = "counter:" + UUID.randomUUID();
@@ -32,53 +40,73 @@ final class Lock implements AutoCloseable {
   static void connect(int port) {
     var config = DefaultJedisClientConfig.builder()
         .socketTimeoutMillis(TTL_MS / 3) // short, so that the client can retry a failed EXTEND
-        .blockingSocketTimeoutMillis(WAIT_MS + 5_000) // longer than BLOCK
         .build();
-    var pool = new ConnectionPoolConfig();
-    pool.setMaxTotal(100); // more than the number of waiters, because the holder needs one too
-    server = RedisClient.builder()
-        .hostAndPort("127.0.0.1", port).clientConfig(config).poolConfig(pool).build();
+    server = RedisClient.builder().hostAndPort("127.0.0.1", port).clientConfig(config).build();
+    server.ping(); // A waiter could not tell a wrong address from a restart.
   }
 
   static void disconnect() {
-    TIMER.shutdownNow();
     server.close();
   }
 
-  Lock(String key) {
+  /** Waits for the lock. An interrupt, as by {@code Future.cancel(true)}, ends the wait and leaves the queue. */
+  Lock(String key) throws InterruptedException {
     this.key = key;
-    Object reply;
     try {
-      reply = server.sendBlockingCommand(key, "LOCK.ACQUIRE"::getBytes, args(owner, TTL_MS, "BLOCK", WAIT_MS));
-    } catch (JedisException error) {
-      release(); // the lock may have been granted although the reply was lost
+      token = acquire();
+    } catch (InterruptedException | RuntimeException error) {
+      release(); // The owner may be in the queue, or may just have got the lock.
       throw error;
     }
-    if (reply == null) throw new IllegalStateException("others hold " + key);
-    token = (Long) reply;
-    deadline = System.nanoTime(); // The reply may have taken longer than the lease, so extend it first.
     extending = TIMER.scheduleAtFixedRate(this::extend, TTL_MS / 3, TTL_MS / 3, MILLISECONDS);
-    extend();
-    if (System.nanoTime() - deadline >= 0) {
-      close();
-      throw new LockLost();
+  }
+
+  // Waits with QUEUE instead of BLOCK, because an interrupt does not end a read from a socket.
+  private long acquire() throws InterruptedException {
+    long end = System.nanoTime() + MILLISECONDS.toNanos(WAIT_MS);
+    while (true) {
+      long asked = System.nanoTime();
+      JedisException trouble = null;
+      try {
+        Object reply = send("LOCK.ACQUIRE", owner, TTL_MS, "QUEUE", TTL_MS);
+        if (Thread.interrupted()) throw new InterruptedException();
+        deadline = validUntil(asked);
+        if (reply != null && !hasPassed(deadline)) return (Long) reply;
+      } catch (JedisException error) {
+        if (error.getCause() instanceof InterruptedException interrupt) throw interrupt; // while the pool was empty
+        if (!isTemporary(error)) throw error;
+        trouble = error;
+      }
+      if (hasPassed(end)) throw trouble != null ? trouble : new IllegalStateException("others hold " + key);
+      Thread.sleep(POLL_MS);
     }
   }
 
-  private String[] args(Object... args) {
-    return Stream.concat(Stream.of(key), Stream.of(args)).map(Object::toString).toArray(String[]::new);
+  private static boolean isTemporary(JedisException error) {
+    return !(error instanceof JedisDataException) || TEMPORARY.contains(error.getMessage().split(" ")[0]);
+  }
+
+  // The margin allows for a server whose clock runs faster.
+  private static long validUntil(long asked) {
+    return asked + MILLISECONDS.toNanos(TTL_MS - TTL_MS / 100 - 2);
+  }
+
+  private static boolean hasPassed(long time) {
+    return System.nanoTime() - time >= 0;
   }
 
   private Object send(String command, Object... args) {
-    return server.sendCommand(key, command::getBytes, args(args));
+    var words = new CommandArguments(command::getBytes).key(key);
+    for (Object arg : args) words.add(arg.toString());
+    return server.executeCommand(words);
   }
 
   private void extend() {
+    if (hasPassed(deadline)) return;
     long asked = System.nanoTime();
     try {
       boolean held = send("LOCK.EXTEND", owner, TTL_MS).equals(1L);
-      deadline = held ? asked + MILLISECONDS.toNanos(TTL_MS) : asked;
-      if (!held) extending.cancel(false);
+      deadline = held ? validUntil(asked) : asked;
     } catch (JedisException error) {
       // Retry.
     }
@@ -86,7 +114,7 @@ final class Lock implements AutoCloseable {
 
   /** Throws LockLost if the lock is lost. Call this method between the steps of a long task. */
   void check() {
-    if (System.nanoTime() - deadline >= 0) throw new LockLost();
+    if (hasPassed(deadline)) throw new LockLost();
   }
 
   /** Runs a write command, but only if the lock is still held. */
@@ -99,10 +127,13 @@ final class Lock implements AutoCloseable {
   }
 
   private void release() {
+    boolean interrupted = Thread.interrupted(); // An interrupted thread cannot wait for a connection of the pool.
     try {
-      send("LOCK.RELEASE", owner);
+      send("LOCK.RELEASE", owner, "CANCEL", 10_000); // also refuses an ACQUIRE that is still on its way
     } catch (JedisException error) {
       // The server releases the lock when its lease expires.
+    } finally {
+      if (interrupted) Thread.currentThread().interrupt();
     }
   }
 
