@@ -54,7 +54,7 @@ suite('locks', {
     const { server, locks } = await scene.simple();
     await assert.rejects(locks.using('k', { atLeast: 2 * LONG }, () => Promise.reject(new RangeError())), RangeError);
     assert.ok(Number(await server.info('k', 'ttl-ms')) > LONG);
-    await assert.rejects(locks.using('long', { atLeast: 1e10 }, never), /max-ttl-ms/);
+    await assert.rejects(locks.acquire('long', { atLeast: 1e10 }), /max-ttl-ms/);
   },
 
   async 'a signal stops the work, but keeps the lock'(scene) {
