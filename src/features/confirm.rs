@@ -141,7 +141,8 @@ pub fn cron(ctx: Context<'_>) {
 fn judge(ctx: Context<'_>) -> &'static CStr {
     /// With a longer `redislock.max-ttl-ms`, a doubt can stop all grants for hours.
     const LONG: Millis = Millis::new(3_600_000);
-    let is = |name: &CStr, value: &str| ctx.config(name).is_some_and(|it| it.starts_with(value));
+    // INFO works even if an operator has renamed CONFIG.
+    let memory = |name| ctx.server_info(c"memory", name).unwrap_or_default();
     if !is_on() {
         c"off"
     } else if !Flags::of_server().has_aof() {
@@ -150,10 +151,10 @@ fn judge(ctx: Context<'_>) -> &'static CStr {
         c"ROLE has been renamed"
     } else if REPLICAS.with(|replicas| replicas.online.len()) > MAX_REPLICAS {
         c"more than two replicas"
-    } else if is(c"maxmemory-policy", "allkeys") && !is(c"maxmemory", "0") {
+    } else if memory(c"maxmemory_policy").starts_with("allkeys") && memory(c"maxmemory") != "0" {
         c"maxmemory-policy can evict locks"
     } else if state::read(|engine| engine.settings().is_cluster)
-        && is(c"cluster-allow-replica-migration", "yes")
+        && ctx.config(c"cluster-allow-replica-migration").is_some_and(|it| it == "yes")
     {
         c"cluster-allow-replica-migration is yes"
     } else if state::max_ttl() > LONG {

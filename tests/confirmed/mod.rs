@@ -2,6 +2,7 @@
 //! new master grants locks as soon as another server has joined it by a partial resynchronization.
 
 mod answers;
+mod promise;
 mod promotions;
 
 use crate::support::{Client, Server, eventually, replica_of};
