@@ -107,7 +107,7 @@ verify: lint test ## Check format, lints, docs and tests; changes no file
 
 lint: setup
 	@cargo fmt --all --check
-	cargo clippy --locked --workspace --all-targets -- -D warnings
+	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
 
 fix: ## Format the code and apply the fixes that clippy suggests
@@ -117,12 +117,7 @@ fix: ## Format the code and apply the fixes that clippy suggests
 test-all: test test-servers test-clients test-model test-faults test-monitoring ## Run all tests (30 minutes)
 
 test-clients: build ## Test the client packages and the examples (CLIENT=go)
-	@cargo test --locked -p redis-lock-client --all-features
-	for server in $(wildcard target/servers/*[0-9]); do
-	  REDIS_SERVER=$$PWD/$$server cargo test --locked -q -p redis-lock-client --all-features --test client -- \
-	    conformance::acquire conformance::contention conformance::failover
-	done
-	.ci/clients $(MODULE) $(CLIENT)
+	@.ci/clients $(MODULE) $(CLIENT)
 
 test-servers: setup servers ## Run the server tests on every server in target/servers
 	@.ci/test target/servers/*

@@ -1,8 +1,10 @@
 """Starts real servers for the tests."""
 
+import contextlib
 import os
 import random
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -17,6 +19,7 @@ T = TypeVar("T")
 ROOT = Path(__file__).resolve().parents[2]
 MODULE = os.environ.get("REDIS_LOCK_MODULE", str(ROOT / "target/release/libredis_lock.so"))
 PATIENCE_S = 30.0
+RESERVED: list[socket.socket] = []
 
 
 def eventually(what: str, condition: Callable[[], T]) -> T:
@@ -26,6 +29,18 @@ def eventually(what: str, condition: Callable[[], T]) -> T:
         assert time.monotonic() < end, f"{what}: not within {PATIENCE_S} s"
         time.sleep(0.002)
     return value
+
+
+def free_port() -> int:
+    """Returns a port that no other test takes, not even while its server restarts."""
+    for port in random.sample(range(7000, 10_000), 100):
+        marker = socket.socket(type=socket.SOCK_DGRAM)
+        with contextlib.suppress(OSError):
+            marker.bind(("127.0.0.1", port))
+            RESERVED.append(marker)
+            return port
+        marker.close()
+    raise AssertionError("no port is free")
 
 
 class Server:
@@ -39,7 +54,7 @@ class Server:
         if not sentinel:
             lines += ['save ""', "repl-diskless-sync-delay 0"] + [f"loadmodule {MODULE}"] * module
         for _ in range(10):  # Another program may have the port.
-            self.port = random.randrange(7000, 9000)
+            self.port = free_port()
             (folder / "redis.conf").write_text("\n".join([*lines, *settings, ""]).replace("{port}", str(self.port)))
             if self.start():
                 return

@@ -114,8 +114,8 @@ impl Lock {
     }
 
     /// Keeps the lock until `time` after the grant, even if the work ends earlier. A short job then
-    /// does not run again on a host whose timer is late. If `time` is above the server's
-    /// `redislock.max-ttl-ms`, the release returns [`Refused`](crate::ErrorKind::Refused).
+    /// does not run again on a host whose timer is late. A `time` above the server's
+    /// `redislock.max-ttl-ms` returns [`Refused`](crate::ErrorKind::Refused).
     pub fn at_least(mut self, time: Duration) -> Self {
         self.at_least = time;
         self

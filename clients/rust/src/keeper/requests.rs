@@ -26,7 +26,8 @@ impl Keeper {
     ) -> Result<Option<Token>, Error> {
         self.claim.set_open(true);
         let mut acquire = self.lock.command("ACQUIRE", &self.owner);
-        acquire.arg(millis(self.lock.ttl));
+        // If the server refuses a lease as long as `at_least`, the work does not begin.
+        acquire.arg(millis(self.lock.ttl.max(self.lock.at_least)));
         match self.lock.mode {
             Mode::Exclusive => {}
             Mode::Shared => _ = acquire.arg("SHARED"),
