@@ -19,12 +19,13 @@ export CARGO_TARGET_DIR := $(CURDIR)/target
 # With TARGET, `make build` and `make install` use the module for another C library or processor. TARGET can end with the
 # version of the C library, which is not part of the path.
 MODULE := target/$(addsuffix /,$(firstword $(subst ., ,$(TARGET))))release/libredis_lock.so
+PROGRAM := target/program/redis-lock
 
 .PHONY: $(shell sed -nE 's/^([a-z-]+):.*/\1/p' $(firstword $(MAKEFILE_LIST)))
 
 ##@ Use redis-lock
 
-run: build ## Start a server with the module on PORT (default 6379)
+run: module ## Start a server with the module on PORT (default 6379)
 	@if (exec 3<>/dev/tcp/127.0.0.1/$(PORT)) 2>/dev/null; then
 	  echo "Port $(PORT) is taken. Choose another one:  make run PORT=$$(( $(PORT) + 1 ))" >&2
 	  exit 1
@@ -42,26 +43,34 @@ run: build ## Start a server with the module on PORT (default 6379)
 cli: ## Open redis-cli on the server that `make run` started
 	@redis-cli -p $(PORT)
 
-demo: build ## Hand out coupons and transfer money, with and without locks
+demo: module ## Hand out coupons and transfer money, with and without locks
 	@cargo build --locked --example coupons --example transfers
 	.ci/with-server $(MODULE) bash -c 'target/debug/examples/coupons $$PORT
 	  echo
 	  target/debug/examples/transfers $$PORT'
 
-failover-demo: build ## Kill a master under load, and watch the failover (PORT to PORT + 5)
+failover-demo: module ## Kill a master under load, and watch the failover (PORT to PORT + 5)
 	@cargo build --locked --example failover
 	target/debug/examples/failover $(MODULE) $(filter-out 6379,$(PORT))
 
 test: setup ## Run the tests (5 minutes)
 	@.ci/test
 
-build: setup ## Build the module: target/release/libredis_lock.so
+build: module $(if $(TARGET),,program) ## Build the module and the program
+
+module: setup ## Build only the module: target/release/libredis_lock.so
 	@.ci/build
+
+program: ## Build only the program: target/program/redis-lock
+	@command -v cargo >/dev/null && command -v cc >/dev/null || .ci/setup
+	cargo build --locked --profile program -p redis-lock-cli
 
 # PREFIX is the installation folder. For staged installs, DESTDIR is put in front of each installed path.
 PREFIX ?= /usr/local
 MODULES := $(PREFIX)/lib/redis/modules
 SHARE := $(PREFIX)/share/redis-lock
+MAN := $(PREFIX)/share/man/man1
+COMPLETIONS := $(PREFIX)/share/bash-completion/completions/redis-lock
 MONITORING := $(wildcard packaging/monitoring/*)
 DROPINS := $(foreach unit,redis-server valkey-server,$(PREFIX)/lib/systemd/system/$(unit).service.d)
 
@@ -69,7 +78,19 @@ DROPINS := $(foreach unit,redis-server valkey-server,$(PREFIX)/lib/systemd/syste
 # own redis.conf.
 settings = sed -n '/^. --- The module/,/^. --- /p' redis.conf | sed -e '1d;$$d' -e 's|^loadmodule .*|\# loadmodule $(1)/libredis_lock.so|'
 
-install: ## Install the module in PREFIX (default /usr/local)
+install: install-module $(if $(wildcard $(PROGRAM)),install-program) ## Install both in PREFIX (default /usr/local)
+
+install-program: ## Install only the program, with its man pages and completions
+	@if [ ! -e $(PROGRAM) ]; then
+	  echo "$(PROGRAM) does not exist. First run, without sudo:  make program" >&2
+	  exit 1
+	fi
+	umask 022
+	install -D -m 755 $(PROGRAM) "$(DESTDIR)$(PREFIX)/bin/redis-lock"
+	$(PROGRAM) man "$(DESTDIR)$(MAN)"
+	$(PROGRAM) completions bash | install -D -m 644 /dev/stdin "$(DESTDIR)$(COMPLETIONS)"
+
+install-module:
 	@if [ ! -e $(MODULE) ]; then
 	  echo "$(MODULE) does not exist. First run, without sudo:  make build" >&2
 	  exit 1
@@ -91,6 +112,7 @@ install: ## Install the module in PREFIX (default /usr/local)
 
 uninstall: ## Remove the files that `make install` installed
 	@rm -f "$(DESTDIR)$(MODULES)/libredis_lock.so" "$(DESTDIR)$(SHARE)/redis-lock.conf" \
+	  "$(DESTDIR)$(PREFIX)/bin/redis-lock" "$(DESTDIR)$(COMPLETIONS)" "$(DESTDIR)$(MAN)"/redis-lock{,-*}.1 \
 	  $(foreach folder,$(DROPINS),"$(DESTDIR)$(folder)/redis-lock.conf") \
 	  $(foreach file,$(MONITORING),"$(DESTDIR)$(SHARE)/monitoring/$(notdir $(file))")
 	for folder in $(SHARE)/monitoring $(SHARE) $(DROPINS); do
@@ -114,10 +136,13 @@ fix: ## Format the code and apply the fixes that clippy suggests
 	@cargo fmt --all
 	cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets
 
-test-all: test test-servers test-clients test-model test-faults test-monitoring ## Run all tests (30 minutes)
+test-all: test test-servers test-clients test-program test-model test-faults test-monitoring ## Run all tests (30 minutes)
 
-test-clients: build ## Test the client packages and the examples (CLIENT=go)
+test-clients: module ## Test the client packages and the examples (CLIENT=go)
 	@.ci/clients $(MODULE) $(CLIENT)
+
+test-program: module ## Test the program redis-lock with real processes (2 minutes)
+	@.ci/program
 
 test-servers: setup servers ## Run the server tests on every server in target/servers
 	@.ci/test target/servers/*
@@ -145,22 +170,22 @@ servers: ## Download more versions of Redis and Valkey into target/servers (Debi
 # The benchmarks print Markdown tables for benches/RESULTS.md.
 BENCH := cargo run --locked -q -p redis-lock-bench --bin
 
-bench-throughput: build ## Compare the commands with SET NX, Lua and BLPOP (4 minutes per server)
+bench-throughput: module ## Compare the commands with SET NX, Lua and BLPOP (4 minutes per server)
 	@$(BENCH) throughput -- $(ARGS) "$$REDIS_SERVER" $(wildcard target/servers/*[0-9])
 
-bench-contention: build ## Compare ways to wait for one lock, and for two (4 minutes)
+bench-contention: module ## Compare ways to wait for one lock, and for two (4 minutes)
 	@$(BENCH) contention -- $(ARGS) "$$REDIS_SERVER"
 
-bench-quorum: build ## Compare a lock on several servers with the crate rslock (1 minute)
+bench-quorum: module ## Compare a lock on several servers with the crate rslock (1 minute)
 	@cargo run --release --locked -q -p redis-lock-bench --bin quorum -- $(ARGS) "$$REDIS_SERVER"
 
-bench-confirmed: build ## Measure confirmed grants and failovers, beside WAIT and etcd (6 minutes)
+bench-confirmed: module ## Measure confirmed grants and failovers, beside WAIT and etcd (6 minutes)
 	@cargo run --release --locked -q -p redis-lock-bench --bin confirmed -- $(ARGS) "$$REDIS_SERVER"
 
-bench-positions: build ## Measure the memory of waiters with QUEUE, and pauses when many leave (1 minute)
+bench-positions: module ## Measure the memory of waiters with QUEUE, and pauses when many leave (1 minute)
 	@$(BENCH) positions -- $(ARGS) "$$REDIS_SERVER"
 
-bench-instructions: build ## Count the instructions of each command with valgrind (5 minutes)
+bench-instructions: module ## Count the instructions of each command with valgrind (5 minutes)
 	@.ci/setup valgrind
 	$(BENCH) instructions -- $(ARGS) "$$REDIS_SERVER"
 

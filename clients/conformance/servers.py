@@ -60,12 +60,12 @@ class Server:
                 return
         raise AssertionError((folder / "log").read_text())
 
-    def start(self) -> bool:
+    def start(self, *options: str) -> bool:
         """Starts the server, and returns whether it runs."""
         log = self.folder / "log"
         command = [os.environ.get("REDIS_SERVER", "redis-server"), str(self.folder / "redis.conf"), *self.flags]
         with log.open("w") as output:
-            self.process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
+            self.process = subprocess.Popen([*command, *options], cwd=self.folder, stdout=output, stderr=output)
         ready = "Sentinel ID is" if self.flags else "Ready to accept connections"
         eventually("the server starts", lambda: self.process.poll() is not None or ready in log.read_text())
         self.client = redis.Redis(

@@ -1,0 +1,90 @@
+//! Reads the replies of LOCK.LIST and LOCK.INFO.
+
+use crate::failure::Result;
+use crate::output::printable;
+use crate::server::{Server, explain};
+use redis_lock_client::redis::{FromRedisValue, ParsingError, Value, cmd};
+use serde_json::Value as Json;
+use std::collections::HashMap;
+
+/// The largest number of waiters that LOCK.INFO lists.
+pub const MAX_LISTED: i64 = 10_000;
+
+/// A map in a reply. A field that is nil counts as empty or 0.
+pub struct Fields(HashMap<String, Value>);
+
+impl FromRedisValue for Fields {
+    fn from_redis_value(value: Value) -> std::result::Result<Self, ParsingError> {
+        HashMap::from_redis_value(value).map(Self)
+    }
+}
+
+impl Fields {
+    fn get<T: FromRedisValue + Default>(&self, name: &str) -> T {
+        self.0.get(name).and_then(|value| T::from_redis_value_ref(value).ok()).unwrap_or_default()
+    }
+
+    pub fn number(&self, name: &str) -> i64 {
+        self.get(name)
+    }
+
+    pub fn bytes(&self, name: &str) -> Vec<u8> {
+        self.get(name)
+    }
+
+    pub fn text(&self, name: &str) -> String {
+        printable(&self.bytes(name))
+    }
+
+    pub fn list(&self, name: &str) -> Vec<Self> {
+        self.get(name)
+    }
+
+    fn with(mut self, name: &str, text: &[u8]) -> Self {
+        self.0.insert(name.to_owned(), Value::BulkString(text.to_vec()));
+        self
+    }
+
+    pub fn json(&self) -> Json {
+        let field = |name: &str, value: &Value| match value {
+            Value::Nil => Json::Null,
+            Value::Int(number) => Json::from(*number),
+            Value::Array(_) => self.list(name).iter().map(Self::json).collect(),
+            _ => String::from_utf8(self.bytes(name)).unwrap_or_else(|_| self.text(name)).into(),
+        };
+        self.0.iter().map(|(name, value)| (name.clone(), field(name, value))).collect()
+    }
+}
+
+/// Calls `each` for all locks of the server whose keys match the pattern.
+pub fn scan(
+    server: &mut Server,
+    pattern: &str,
+    only_waiting: bool,
+    mut each: impl FnMut(Fields) -> Result,
+) -> Result {
+    let mut cursor = 0;
+    loop {
+        let mut list = cmd("LOCK.LIST");
+        list.arg(cursor)
+            .arg(("MATCH", pattern, "COUNT", 1_000))
+            .arg(only_waiting.then_some("WAITING"));
+        let (next, locks): (u64, Vec<Fields>) = server.call(&list)?;
+        locks.into_iter().try_for_each(|lock| each(lock.with("server", server.name.as_bytes())))?;
+        if next == 0 {
+            return Ok(());
+        }
+        cursor = next;
+    }
+}
+
+/// Returns the holders and waiters of a lock, or `None` if another master of the cluster has it.
+pub fn read(server: &mut Server, key: &[u8], owner: Option<&[u8]>) -> Result<Option<Fields>> {
+    let mut info = cmd("LOCK.INFO");
+    info.arg(key).arg("COUNT").arg(MAX_LISTED).arg(owner.map(|owner| ("OWNER", owner)));
+    match info.query::<Fields>(&mut server.connection) {
+        Ok(lock) => Ok(Some(lock.with("key", key).with("server", server.name.as_bytes()))),
+        Err(error) if error.code() == Some("MOVED") => Ok(None),
+        Err(error) => Err(explain(&server.name, &error)),
+    }
+}

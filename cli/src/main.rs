@@ -1,0 +1,65 @@
+//! The program `redis-lock`. `docs/CLI.md` is its manual.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod args;
+mod clock;
+mod doctor;
+mod failure;
+mod locks;
+mod manual;
+mod output;
+mod release;
+mod run;
+mod server;
+mod show;
+mod top;
+mod watch;
+
+use address::Address;
+use args::{Args, Command};
+use clap::Parser;
+use failure::{Result, USAGE};
+use output::Output;
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    let (out, result) = match run::as_helper() {
+        Some(result) => (Output { is_json: false }, result),
+        None => match Args::try_parse() {
+            Ok(args) => {
+                let out = Output { is_json: args.json };
+                (out, execute(args, out))
+            }
+            Err(error) => {
+                let _ = error.print();
+                return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
+            }
+        },
+    };
+    ExitCode::from(result.unwrap_or_else(|failure| {
+        // `-E 0` keeps cron from sending mail.
+        if failure.code != 0 {
+            out.warn(&failure.message);
+        }
+        failure.code
+    }))
+}
+
+/// Returns the exit code.
+fn execute(args: Args, out: Output) -> Result<u8> {
+    let address = || Address::read(&args.connection);
+    match args.command {
+        Command::Run(job) => return run::run(&address()?, &job, out),
+        Command::Doctor { key } => return doctor::doctor(&address()?, &key, out),
+        Command::List { pattern, waiting } => show::list(&address()?, &pattern, waiting, out),
+        Command::Info { key } => show::info(&address()?, key.as_encoded_bytes(), out),
+        Command::Watch { prefix, enable } => watch::watch(&address()?, &prefix, enable, out),
+        Command::Top => top::top(address()?, out),
+        Command::Release(which) => release::release(&address()?, &which, out),
+        Command::Completions { shell } => manual::completions(shell),
+        Command::Man { folder } => manual::pages(&folder),
+    }?;
+    Ok(0)
+}

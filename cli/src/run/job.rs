@@ -1,0 +1,132 @@
+//! Starts the job and its watcher, and notices when they stop or end.
+
+use super::group::Group;
+use super::signals::exit_code;
+use super::{starter, terminal, watcher};
+use crate::failure::Result;
+use crate::output::Output;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::waitpid;
+use nix::unistd::{Pid, dup, getpgrp};
+use rustix::process::{WaitOptions, WaitStatus, wait};
+use std::ffi::OsString;
+use std::io::{PipeReader, PipeWriter, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+pub struct Job {
+    pub group: Group,
+    /// The exit code of the group's leader.
+    code: Option<u8>,
+    needs_terminal: bool,
+    watcher: Option<Pid>,
+    pipe: (PipeReader, PipeWriter),
+}
+
+impl Job {
+    pub fn start(
+        command: &[OsString],
+        variables: [(&str, String); 3],
+        deadline: Duration,
+        grace: Duration,
+    ) -> Result<Self> {
+        // Adopt the job's orphans. If nobody reaps them, as in many containers, the group never ends.
+        nix::sys::prctl::set_child_subreaper(true)?;
+        let pipe = std::io::pipe()?;
+        fcntl(&pipe.1, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let watcher = Some(start_watcher(&pipe.0)?);
+        // Unlike the original, a duplicate stays open in a child.
+        let inherited = dup(&pipe.1)?;
+        let mut group = Group::new(Pid::this(), deadline, grace);
+        let mut starter = helper(starter::ROLE);
+        starter.arg(inherited.as_raw_fd().to_string()).arg(group.encode());
+        group.id = spawn(starter.args(command).envs(variables))?;
+        Ok(Self { group, code: None, needs_terminal: false, watcher, pipe })
+    }
+
+    pub fn extend(&mut self, deadline: Duration) {
+        if deadline > self.group.deadline + Duration::from_millis(1) {
+            self.group.deadline = deadline;
+            self.tell_watcher();
+        }
+    }
+
+    fn tell_watcher(&mut self) {
+        // The pipe is full only if somebody has stopped the watcher.
+        let _ = self.pipe.1.write_all(self.group.encode().as_bytes());
+    }
+
+    /// Reaps the processes that have ended. Returns the job's exit code when its group is empty.
+    pub fn check(&mut self, out: Output) -> Result<Option<u8>> {
+        // The function of `nix` would lose the status of a death by a real-time signal.
+        while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            let id = Pid::from_raw(id.as_raw_pid());
+            if let Some(signal) = status.stopping_signal() {
+                self.note_stop(signal, out);
+            } else if id == self.group.id {
+                self.note_end(status);
+            } else if self.watcher.take_if(|it| *it == id).is_some() && status.signaled() {
+                self.tell_watcher();
+                self.watcher = Some(start_watcher(&self.pipe.0)?);
+            }
+        }
+        if self.needs_terminal && terminal::pass(getpgrp(), self.group.id) {
+            self.needs_terminal = false;
+            self.group.send(Signal::SIGCONT);
+        }
+        self.group.kill_if_late();
+        Ok(self.code.filter(|_| self.group.is_empty()))
+    }
+
+    fn note_stop(&mut self, signal: i32, out: Output) {
+        match Signal::try_from(signal) {
+            Ok(Signal::SIGTTIN | Signal::SIGTTOU) => self.needs_terminal = true,
+            Ok(Signal::SIGTSTP) => {
+                self.group.send(Signal::SIGCONT);
+                out.warn("a job cannot be suspended while it holds a lock");
+            }
+            _ => {}
+        }
+    }
+
+    fn note_end(&mut self, status: WaitStatus) {
+        let signal = status.terminating_signal();
+        self.code = signal.map(exit_code).or(status.exit_status().map(|code| code as u8));
+        // The background jobs of a shell script ignore Ctrl-C.
+        if signal == Some(Signal::SIGINT as i32) {
+            self.group.end(Signal::SIGTERM);
+        }
+        terminal::pass(self.group.id, getpgrp());
+    }
+}
+
+/// No process may outlive the lock, even after an error.
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.group.send(Signal::SIGKILL);
+        terminal::pass(self.group.id, getpgrp());
+        if let Some(watcher) = self.watcher {
+            let _ = kill(watcher, Signal::SIGKILL).and_then(|()| waitpid(watcher, None));
+        }
+    }
+}
+
+/// Prepares a copy of this program in a new group. The path works even after an upgrade of the file.
+fn helper(role: &str) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("lock-helper").arg(role).process_group(0);
+    command
+}
+
+fn start_watcher(pipe: &PipeReader) -> Result<Pid> {
+    spawn(
+        helper(watcher::ROLE).stdin(pipe.try_clone()?).stdout(Stdio::null()).stderr(Stdio::null()),
+    )
+}
+
+fn spawn(command: &mut Command) -> Result<Pid> {
+    Ok(Pid::from_raw(command.spawn()?.id().cast_signed()))
+}

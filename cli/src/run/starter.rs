@@ -1,0 +1,40 @@
+//! The process that becomes the job.
+//!
+//! It reports its group to the watcher and takes the terminal before the job begins. So the job never
+//! runs unwatched, whenever `redis-lock` is killed.
+
+use super::group::Group;
+use super::terminal;
+use crate::failure::{Failure, LOST};
+use nix::unistd::{Pid, close, getpgid};
+use std::ffi::OsString;
+use std::io::{ErrorKind, IsTerminal, stdin, stdout};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+pub const ROLE: &str = "--internal-starter";
+
+/// Returns only if the job cannot start, or with `None` if the arguments are not those of a starter.
+pub fn serve(args: &[OsString]) -> Option<Failure> {
+    let [pipe, group, program, args @ ..] = args else { return None };
+    let pipe: i32 = pipe.to_str()?.parse().ok()?;
+    let mut group = Group::decode(group.to_str()?)?;
+    group.id = Pid::this();
+    if let Err(error) = std::fs::write(format!("/proc/self/fd/{pipe}"), group.encode()) {
+        return Some(Failure::new(126, format!("cannot reach the watcher: {error}")));
+    }
+    let _ = close(pipe);
+    if group.time_left().is_zero() {
+        return Some(Failure::new(LOST, "the lock was lost before the job could start"));
+    }
+    // In a pipeline, another program may need the terminal. The job then gets it when it first uses it.
+    if stdin().is_terminal()
+        && stdout().is_terminal()
+        && let Ok(caller) = getpgid(Some(Pid::parent()))
+    {
+        terminal::pass(caller, group.id);
+    }
+    let error = Command::new(program).args(args).exec();
+    let code = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
+    Some(Failure::new(code, format!("cannot run {}: {error}", program.display())))
+}

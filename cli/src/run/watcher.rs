@@ -1,0 +1,35 @@
+//! The process that ends the job if `redis-lock` cannot.
+//!
+//! The watcher reads the job's group and each new deadline from a pipe. The pipe closes when
+//! `redis-lock` dies. `PR_SET_PDEATHSIG` would be simpler, but spares the children of the job.
+
+use super::group::Group;
+use nix::sys::signal::Signal;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+pub const ROLE: &str = "--internal-watcher";
+
+/// Timers stop while the machine is suspended, so the watcher also reads the clock at this interval.
+const TICK: Duration = Duration::from_millis(100);
+
+pub fn serve() {
+    let (sender, news) = channel();
+    std::thread::spawn(move || {
+        let lines = std::io::stdin().lines().map_while(Result::ok);
+        lines.filter_map(|line| Group::decode(&line)).try_for_each(|group| sender.send(group))
+    });
+    let Ok(mut group) = news.recv() else { return };
+    loop {
+        match news.recv_timeout(group.time_left().min(TICK)) {
+            Ok(newer) => group.deadline = group.deadline.max(newer.deadline),
+            Err(RecvTimeoutError::Timeout) if group.kill_if_late() => return,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+    }
+    group.end(Signal::SIGTERM);
+    while !group.is_empty() && !group.kill_if_late() {
+        std::thread::sleep(group.time_left().min(TICK));
+    }
+}

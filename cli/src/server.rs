@@ -1,0 +1,152 @@
+//! Finds the servers behind an address, and sends them an operator's commands.
+
+use crate::address::{Address, Kind};
+use crate::failure::{FAILED, Failure, NO_SERVER, Result};
+use redis_lock_client::redis::{
+    self, Cmd, Connection, ConnectionAddr, ConnectionInfo, FromRedisValue, InfoDict, RedisError,
+    cmd,
+};
+use std::collections::HashMap;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct Server {
+    pub name: String,
+    pub host: ConnectionInfo,
+    pub connection: Connection,
+}
+
+impl Server {
+    pub fn connect(host: &ConnectionInfo) -> Result<Self> {
+        let name = host.addr().to_string();
+        let open = || {
+            let client = redis::Client::open(host.clone())?;
+            let connection = client.get_connection_with_timeout(CONNECT_TIMEOUT)?;
+            connection.set_read_timeout(Some(REPLY_TIMEOUT))?;
+            connection.set_write_timeout(Some(REPLY_TIMEOUT))?;
+            Ok(connection)
+        };
+        let connection = open().map_err(|error| explain(&name, &error))?;
+        Ok(Self { name, host: host.clone(), connection })
+    }
+
+    pub fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T> {
+        command.query(&mut self.connection).map_err(|error| explain(&self.name, &error))
+    }
+
+    pub fn info(&mut self, section: &str) -> Result<InfoDict> {
+        self.call(cmd("INFO").arg(section))
+    }
+
+    pub fn settings(&mut self, pattern: &str) -> Result<HashMap<String, String>> {
+        self.call(cmd("CONFIG").arg("GET").arg(pattern))
+    }
+
+    pub fn db(&self) -> i64 {
+        self.host.redis_settings().db()
+    }
+
+    pub fn select(&mut self, db: i64) -> Result {
+        if db != self.db() {
+            self.call::<()>(cmd("SELECT").arg(db))?;
+            let login = self.host.redis_settings().clone().set_db(db);
+            self.host = self.host.clone().set_redis_settings(login);
+        }
+        Ok(())
+    }
+
+    /// Returns the replicas that are connected to this master.
+    pub fn replicas(&mut self) -> Result<Vec<ConnectionInfo>> {
+        let info = self.info("replication")?;
+        let replica = |number| {
+            let line: String = info.get(&format!("slave{number}"))?;
+            let field = |name| line.split(',').find_map(|it| it.strip_prefix(name));
+            Some(beside(&self.host, field("ip=")?, field("port=")?.parse().ok()?))
+        };
+        Ok((0..).map_while(replica).collect())
+    }
+}
+
+pub fn explain(server: &str, error: &RedisError) -> Failure {
+    let (code, text) = match (error.code(), error.detail().unwrap_or_default()) {
+        (_, detail) if detail.starts_with("unknown command 'LOCK.") => {
+            (NO_SERVER, "this server has not loaded redis-lock".to_owned())
+        }
+        (Some("WRONGTYPE"), _) => (FAILED, "the key holds another value than a lock".to_owned()),
+        (Some(code), detail) => (NO_SERVER, format!("{code} {detail}")),
+        (None, _) if error.is_timeout() => (NO_SERVER, "the server does not reply".to_owned()),
+        (None, _) => (NO_SERVER, error.to_string()),
+    };
+    Failure::new(code, format!("{server}: {text}"))
+}
+
+/// Returns another server with the same login. An empty name means the same machine.
+pub fn beside(known: &ConnectionInfo, name: &str, number: u16) -> ConnectionInfo {
+    let mut address = known.addr().clone();
+    match &mut address {
+        ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+            *port = number;
+            if !name.is_empty() {
+                name.clone_into(host);
+            }
+        }
+        _ => address = ConnectionAddr::Tcp(name.to_owned(), number),
+    }
+    known.clone().set_addr(address)
+}
+
+/// Returns all servers that grant locks, as the first host that answers knows them.
+pub fn find_masters(address: &Address) -> Result<Vec<ConnectionInfo>> {
+    let ask = |host: &ConnectionInfo| match &address.kind {
+        Kind::Majority => Ok(address.hosts.clone()),
+        Kind::Single | Kind::Cluster => masters_of_cluster(host),
+        Kind::Sentinel { name, login } => {
+            let mut sentinel = Server::connect(&host.clone().set_redis_settings(login.clone()))?;
+            let master: Option<(String, u16)> =
+                sentinel.call(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name))?;
+            let unknown = format!("{}: the sentinel knows no master '{name}'", sentinel.name);
+            let (name, port) = master.ok_or(Failure::new(NO_SERVER, unknown))?;
+            Ok(vec![beside(host, &name, port)])
+        }
+    };
+    let first = ask(&address.hosts[0]);
+    address.hosts[1..].iter().fold(first, |found, host| found.or_else(|_| ask(host)))
+}
+
+/// Returns the host itself if it is not part of a cluster.
+fn masters_of_cluster(host: &ConnectionInfo) -> Result<Vec<ConnectionInfo>> {
+    let mut server = Server::connect(host)?;
+    let hello: HashMap<String, redis::Value> = server.call(&cmd("HELLO"))?;
+    match hello.get("mode").and_then(|it| String::from_redis_value_ref(it).ok()).as_deref() {
+        Some("cluster") => {}
+        Some("sentinel") => {
+            let text = format!("this is a sentinel: use redis+sentinel://{}/NAME", server.name);
+            return Err(Failure::usage(text));
+        }
+        _ => return Ok(vec![host.clone()]),
+    }
+    let ranges: Vec<Vec<redis::Value>> = server.call(cmd("CLUSTER").arg("SLOTS"))?;
+    let master = |range: &Vec<redis::Value>| {
+        let [name, port, ..] = range.get(2)?.as_sequence()? else { return None };
+        let name = String::from_redis_value_ref(name).unwrap_or_default();
+        Some((name, u16::from_redis_value_ref(port).ok()?))
+    };
+    let masters: std::collections::BTreeSet<_> = ranges.iter().filter_map(master).collect();
+    if masters.is_empty() {
+        return Err(Failure::new(NO_SERVER, format!("{}: the cluster has no slots", server.name)));
+    }
+    Ok(masters.iter().map(|(name, port)| beside(host, name, *port)).collect())
+}
+
+/// Connects to all servers that grant locks. Of independent servers, a majority is enough.
+pub fn masters(address: &Address) -> Result<Vec<Server>> {
+    let mut servers: Vec<_> = find_masters(address)?.iter().map(Server::connect).collect();
+    if matches!(address.kind, Kind::Majority)
+        && 2 * servers.iter().flatten().count() > servers.len()
+    {
+        servers.retain(Result::is_ok);
+    }
+    servers.into_iter().collect()
+}

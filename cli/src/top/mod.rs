@@ -1,0 +1,78 @@
+//! `redis-lock top`
+
+mod sample;
+mod screen;
+
+use crate::address::Address;
+use crate::failure::{Failure, Result};
+use crate::locks::Fields;
+use crate::output::Output;
+use ratatui::crossterm::event::{self, Event};
+use sample::{Query, Sample, Sampler};
+use screen::Screen;
+use serde_json::json;
+use std::io::IsTerminal;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub fn top(address: Address, out: Output) -> Result {
+    if !out.is_json && !std::io::stdout().is_terminal() {
+        return Err(Failure::usage("top needs a terminal: use --json or `redis-lock list`"));
+    }
+    let progress = out.progress("reading the locks");
+    let mut sampler = Sampler::new(address);
+    let first = sampler.take(&Query::default())?;
+    drop(progress);
+    if out.is_json {
+        std::thread::sleep(INTERVAL);
+        let Sample { held, waiters, grants_per_s, locks, .. } = sampler.take(&Query::default())?;
+        let locks: Vec<_> = locks.iter().map(Fields::json).collect();
+        let json = json!({ "held": held, "waiters": waiters, "grants-per-s": grants_per_s, "locks": locks });
+        return out.print("", &json);
+    }
+    let ((ask, queries), (answer, samples)) = (channel(), channel());
+    std::thread::spawn(move || keep_sampling(sampler, &queries, &answer));
+    let result = show(Screen::new(first), &ask, &samples);
+    ratatui::restore();
+    result
+}
+
+/// Runs on its own thread, so that the keys work while a server is slow.
+fn keep_sampling(
+    mut sampler: Sampler,
+    queries: &Receiver<Query>,
+    samples: &Sender<Result<Sample>>,
+) {
+    let (mut query, mut pause) = (Query::default(), INTERVAL);
+    loop {
+        match queries.recv_timeout(pause) {
+            Ok(next) => query = queries.try_iter().last().unwrap_or(next),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        let start = crate::clock::now();
+        let _ = samples.send(sampler.take(&query));
+        // Do not keep a server with many locks busy.
+        pause = INTERVAL.max((crate::clock::now() - start) * 4);
+    }
+}
+
+fn show(mut screen: Screen, ask: &Sender<Query>, samples: &Receiver<Result<Sample>>) -> Result {
+    let mut terminal = ratatui::try_init()?;
+    while !screen.is_closed {
+        samples.try_iter().for_each(|sample| screen.update(sample));
+        terminal.draw(|frame| screen.draw(frame))?;
+        if event::poll(Duration::from_millis(100))?
+            && let Event::Key(key) = event::read()?
+        {
+            let before = screen.query.clone();
+            screen.press(key);
+            if screen.query != before {
+                let _ = ask.send(screen.query.clone());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Asks the servers for what `top` shows.
+
+use crate::address::Address;
+use crate::clock::now;
+use crate::failure::Result;
+use crate::locks::{self, Fields};
+use crate::server::masters;
+use std::cmp::Reverse;
+use std::time::Duration;
+
+const MAX_ROWS: usize = 500;
+
+/// The columns by which the locks can be sorted, and their fields in LOCK.LIST.
+pub const ORDERS: [(&str, &str); 4] = [
+    ("LONGEST WAIT", "longest-wait-ms"),
+    ("WAITERS", "waiters"),
+    ("AGE", "held-ms"),
+    ("HOLDERS", "holders"),
+];
+
+/// The server, the database and the key of a lock.
+pub type Place = (String, i64, Vec<u8>);
+
+pub fn place(lock: &Fields) -> Place {
+    (lock.text("server"), lock.number("db"), lock.bytes("key"))
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub struct Query {
+    /// An index into [`ORDERS`].
+    pub order: usize,
+    pub filter: String,
+    pub open: Option<Place>,
+}
+
+#[derive(Default)]
+pub struct Sample {
+    pub held: u64,
+    pub waiters: u64,
+    pub grants_per_s: Option<u64>,
+    pub locks: Vec<Fields>,
+    pub opened: Option<Fields>,
+}
+
+pub struct Sampler {
+    address: Address,
+    /// The time of the last sample, and the number of grants until then.
+    last: Option<(Duration, u64)>,
+}
+
+impl Sampler {
+    pub fn new(address: Address) -> Self {
+        Self { address, last: None }
+    }
+
+    /// Looks for the masters each time, so that `top` follows a failover.
+    pub fn take(&mut self, query: &Query) -> Result<Sample> {
+        let (mut sample, mut grants, time) = (Sample::default(), 0, now());
+        let keep_first = |locks: &mut Vec<Fields>| {
+            locks.sort_by_cached_key(|it| {
+                (Reverse(it.number(ORDERS[query.order].1)), it.bytes("key"))
+            });
+            locks.truncate(MAX_ROWS);
+        };
+        for mut server in masters(&self.address)? {
+            let info = server.info("redislock")?;
+            let count = |name| info.get::<u64>(&format!("redislock_{name}")).unwrap_or_default();
+            sample.held += count("locks");
+            sample.waiters += count("waiters") + count("queued");
+            grants += count("grants_at_once") + count("grants_after_wait");
+            locks::scan(&mut server, &format!("*{}*", query.filter), false, |lock| {
+                sample.locks.push(lock);
+                if sample.locks.len() == 10 * MAX_ROWS {
+                    keep_first(&mut sample.locks);
+                }
+                Ok(())
+            })?;
+            if let Some((_, db, key)) = query.open.as_ref().filter(|it| it.0 == server.name) {
+                server.select(*db)?;
+                sample.opened = locks::read(&mut server, key, None)?;
+            }
+        }
+        keep_first(&mut sample.locks);
+        sample.grants_per_s = self.last.replace((time, grants)).map(|(then, before)| {
+            (grants.saturating_sub(before) as f64 / (time - then).as_secs_f64()).round() as u64
+        });
+        Ok(sample)
+    }
+}

@@ -1,0 +1,86 @@
+"""Servers, and the program that talks to them."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from processes import Process
+from servers import PATIENCE_S, ROOT, Server, eventually, free_port
+
+PROGRAM = os.environ.get("REDIS_LOCK_PROGRAM", str(ROOT / "target/debug/redis-lock"))
+
+
+def url(*servers: Server, scheme: str = "redis") -> str:
+    return f"{scheme}://" + ",".join(f"127.0.0.1:{server.port}" for server in servers)
+
+
+def is_running(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
+class Site:
+    """Ends all its processes at the end of a test. The program gets the address `url` in REDIS_URL."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.running: list[Server | Process] = []
+        self.server = self.use()
+
+    @property
+    def env(self) -> dict[str, str]:
+        path = f"{self.folder}:{Path(PROGRAM).parent}:{os.environ['PATH']}"
+        return {**os.environ, "REDIS_URL": self.url, "PATH": path, "TERM": "xterm"}
+
+    def add(self, *settings: str, **kind: bool) -> Server:
+        server = Server(self.folder / str(len(self.running)), *settings, **kind)
+        self.running.append(server)
+        return server
+
+    def use(self, *settings: str, **kind: bool) -> Server:
+        self.server = self.add(*settings, **kind)
+        self.url = url(self.server)
+        return self.server
+
+    def add_replica(self, *settings: str, **kind: bool) -> Server:
+        replica = self.add(f"replicaof 127.0.0.1 {self.server.port}", *settings, **kind)
+        eventually("the replica follows", lambda: replica.client.info()["master_link_status"] == "up")
+        return replica
+
+    def use_sentinel(self, replicas: int) -> Server:
+        settings = [f"monitor main 127.0.0.1 {self.server.port} 1", "down-after-milliseconds main 2000"]
+        sentinel = self.add(*(f"sentinel {it}" for it in [*settings, "failover-timeout main 4000"]), sentinel=True)
+        eventually("it knows the replicas", lambda: len(sentinel.call("SENTINEL", "REPLICAS", "main")) == replicas)
+        self.url = url(sentinel, scheme="redis+sentinel") + "/main"
+        return sentinel
+
+    def use_cluster(self) -> list[Server]:
+        """The key `b` is on the first master, and `a` on the second."""
+        buses = [free_port(), free_port()]
+        nodes = [self.add("cluster-enabled yes", f"cluster-port {bus}") for bus in buses]
+        for first, node in zip([0, 8192], nodes, strict=True):
+            node.call("CLUSTER", "ADDSLOTSRANGE", first, first + 8191)
+        nodes[0].call("CLUSTER", "MEET", "127.0.0.1", nodes[1].port, buses[1])
+        eventually("the cluster works", lambda: all("state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
+        self.url = url(*nodes, scheme="redis+cluster")
+        return nodes
+
+    def shell(self, line: str, status: int = 0, timeout: float = PATIENCE_S) -> subprocess.CompletedProcess[str]:
+        command = ["bash", "-c", line]
+        done = subprocess.run(
+            command, env=self.env, cwd=self.folder, capture_output=True, input="", text=True, timeout=timeout
+        )
+        assert done.returncode == status, done
+        return done
+
+    def json(self, arguments: str, status: int = 0) -> list[Any]:
+        return [json.loads(line) for line in self.shell(f"redis-lock --json {arguments}", status).stdout.splitlines()]
+
+    def start(self, *command: str) -> Process:
+        process = Process(command, env=self.env, cwd=self.folder, start_new_session=True)
+        self.running.append(process)
+        return process

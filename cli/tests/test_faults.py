@@ -1,0 +1,189 @@
+"""`redis-lock run` with signals, dead processes and failing servers."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+from processes import within
+from servers import eventually
+from site_under_test import Site, is_running
+
+SIGNALS = [signal.SIGTERM, signal.SIGINT, signal.SIGHUP]
+PLAIN = "sh -c 'echo $PPID $$; exec sleep 100'; exit 3"
+STUBBORN = "trap 'echo term' TERM; sh -c 'trap \"\" TERM; echo $PPID $$; exec sleep 100' & wait; wait"
+
+
+class Job:
+    """The program, its child, and a grandchild."""
+
+    def __init__(self, site: Site, script: str, options: str = "") -> None:
+        self.program = site.start("redis-lock", "run", *options.split(), "k", "--", "sh", "-c", script)
+        self.pid = self.program.process.pid
+        self.child, self.grandchild = map(int, self.program.read().split())
+
+    def watchers(self) -> set[int]:
+        stats = (Path(f"/proc/{name}/stat") for name in os.listdir("/proc") if name.isdigit())
+        return {int(stat.parent.name) for stat in stats if parent(stat) == self.pid} - {self.child}
+
+    def is_gone(self) -> bool:
+        return not is_running(self.child) and not is_running(self.grandchild)
+
+    def gone_at(self) -> float:
+        eventually("the job is gone", self.is_gone)
+        return time.monotonic()
+
+
+def parent(stat: Path) -> int | None:
+    try:
+        return int(stat.read_text().rpartition(") ")[2].split()[1])
+    except OSError:
+        return None
+
+
+@pytest.mark.parametrize("number", SIGNALS)
+def test_a_signal_ends_the_group_and_frees_the_lock(site: Site, number: int) -> None:
+    job = Job(site, PLAIN)
+    [watcher] = job.watchers()
+    os.kill(job.pid, number)
+    assert job.program.wait() == 128 + number
+    assert job.is_gone()
+    assert not is_running(watcher)
+    assert not site.server.call("EXISTS", "k")
+
+
+@pytest.mark.parametrize("number", [*SIGNALS, signal.SIGKILL])
+def test_a_signal_during_the_wait_starts_nothing(site: Site, number: int) -> None:
+    site.server.call("LOCK.ACQUIRE", "k", "other", 60_000)
+    job = site.start("redis-lock", "run", "k", "--", "echo", "ran")
+    eventually("it waits", lambda: site.server.waiters("k"))
+    job.process.send_signal(number)
+    assert job.wait() in (128 + number, -signal.SIGKILL)
+    job.read("(end of output)")
+    eventually("the queue is empty", lambda: not site.server.waiters("k"))
+
+
+def test_a_job_that_traps_term_keeps_the_lock_until_it_is_killed(site: Site) -> None:
+    job = Job(site, STUBBORN, "--grace 1s")
+    start = time.monotonic()
+    os.kill(job.pid, signal.SIGTERM)
+    job.program.read("term")
+    assert site.server.call("LOCK.ACQUIRE", "k", "next", 1000, "BLOCK", 20_000)
+    assert job.is_gone()
+    assert time.monotonic() - start >= 1
+    assert job.program.wait() == 137
+
+
+@pytest.mark.parametrize("watcher_dies_first", [False, True])
+def test_the_watcher_ends_the_job_of_a_killed_program(site: Site, watcher_dies_first: bool) -> None:
+    job = Job(site, STUBBORN, "-t 3s --grace 200ms")
+    if watcher_dies_first:
+        [watcher] = job.watchers()
+        os.kill(watcher, signal.SIGKILL)
+        eventually("there is a new watcher", lambda: job.watchers() - {watcher})
+    os.killpg(job.pid, signal.SIGKILL)
+    job.program.read("term")
+    assert site.server.call("LOCK.ACQUIRE", "k", "next", 1000, "BLOCK", 20_000)
+    assert job.is_gone()
+
+
+def test_no_job_survives_a_kill_during_its_start(site: Site) -> None:
+    for number in range(60):
+        job = site.start("redis-lock", "run", str(number), "--", "sleep", "100")
+        time.sleep(number / 4000)
+        job.kill()
+        job.read("(end of output)")
+
+
+def test_the_watcher_ends_the_job_of_a_stopped_program_with_the_lease(site: Site) -> None:
+    def measure() -> float:
+        job = Job(site, STUBBORN, "-t 1500ms")
+        os.kill(job.pid, signal.SIGSTOP)
+        start = time.monotonic()
+        taken_s = job.gone_at() - start
+        os.kill(job.pid, signal.SIGCONT)
+        assert job.program.wait() == 76
+        return taken_s
+
+    within(1.5, measure)
+
+
+def test_the_lock_outlives_a_killed_child_while_a_grandchild_runs(site: Site) -> None:
+    job = Job(site, PLAIN)
+    os.kill(job.child, signal.SIGKILL)
+    assert site.server.call("LOCK.ACQUIRE", "k", "next", 1000, "BLOCK", 300) is None
+    os.kill(job.grandchild, signal.SIGKILL)
+    assert job.program.wait() == 137
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_a_deleted_lock_ends_the_job(site: Site) -> None:
+    def measure() -> float:
+        job = Job(site, STUBBORN, "-t 10m --grace 500ms")
+        start = time.monotonic()
+        site.server.call("DEL", "k")
+        job.program.read("term")
+        assert job.gone_at() - start >= 0.5
+        assert job.program.wait() == 76
+        return job.program.at - start
+
+    within(0.1, measure)
+
+
+def test_with_a_silent_server_the_job_ends_before_the_lease(site: Site) -> None:
+    def measure_delay() -> float:
+        server, before = site.use(), time.monotonic()
+        job = Job(site, STUBBORN, "-t 3s --grace 1s")
+        server.freeze()
+        start = time.monotonic()
+        job.program.read("term")
+        gone = job.gone_at()
+        assert job.program.at - before > 1.9
+        assert gone - before > 2.9
+        assert job.program.wait() == 76
+        return max(job.program.at - start - 2, gone - start - 3, time.monotonic() - gone - 1)
+
+    within(0, measure_delay)
+
+
+@pytest.mark.parametrize(("aof", "status"), [("yes", 0), ("no", 76)])
+def test_a_restart_ends_the_job_only_if_the_lock_is_lost(site: Site, aof: str, status: int) -> None:
+    server = site.use(f"appendonly {aof}", "appendfsync always")
+    job = Job(site, "echo $$ $$; read x")
+    server.kill()
+    assert server.start()
+    if status == 0:
+        eventually("it has checked its lock", lambda: "cmdstat_lock.fence" in server.client.info("commandstats"))
+        job.program.send("")
+    assert job.program.wait() == status
+    assert not server.call("EXISTS", "k")
+
+
+def test_a_job_survives_a_failover(site: Site) -> None:
+    replica = site.add_replica()
+    site.use_sentinel(replicas=1)
+    job = Job(site, "echo $$ $$; read x")
+    eventually("the replica has the lock", lambda: replica.call("EXISTS", "k"))
+    site.server.kill()
+    eventually("the new master extends it", lambda: replica.client.info("redislock")["redislock_extends"])
+    job.program.send("")
+    assert job.program.wait() == 0
+    assert not replica.call("EXISTS", "k")
+
+
+def test_a_server_that_cannot_grant_is_not_mistaken_for_a_holder(site: Site) -> None:
+    def expect(cause: str) -> None:
+        done = site.shell("redis-lock run -n -E 0 k -- echo ran", 69)
+        assert done.stdout == ""
+        assert cause in done.stderr
+
+    site.server.freeze()
+    expect("no server is available")
+    site.server.kill()
+    expect("no server is available")
+    site.shell("redis-lock run k -- true", 69)
+    site.use(module=False)
+    expect("has not loaded redis-lock")
+    site.use("redislock.quarantine yes")
+    expect("grants no locks for another")
