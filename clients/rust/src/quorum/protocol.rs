@@ -229,7 +229,9 @@ impl Attempt {
     fn decide(&mut self, now: BootTime, commands: &mut Vec<Command>) {
         if !self.is_majority(|server| server.pending.is_some() || server.token().is_some()) {
             let is_refusal = |server: &Server| server.reply == Some(Reply::NotHeld);
-            let is_held = !self.is_majority(|server| !is_refusal(server));
+            // A minority of dead servers must not make a held lock look like an outage.
+            let is_held = self.servers.iter().any(is_refusal)
+                && self.is_majority(|server| server.reply != Some(Reply::Unknown));
             commands.push(Command::Failed { is_held });
             return self.release(commands);
         }

@@ -144,7 +144,7 @@ fn a_lock_ends_when_a_majority_loses_it_or_its_validity_ends() {
 fn an_attempt_fails_as_soon_as_no_majority_is_possible() {
     for (replies, is_held) in [
         ([Reply::NotHeld, Reply::NotHeld], true),
-        ([Reply::NotHeld, Reply::Unknown], false),
+        ([Reply::NotHeld, Reply::Unknown], true),
         ([Reply::Unknown, Reply::Unknown], false),
     ] {
         let mut dialogue = Dialogue::start();
