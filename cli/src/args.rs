@@ -101,6 +101,14 @@ pub enum Command {
         #[arg(default_value = "redis-lock:doctor")]
         key: String,
     },
+    /// Copy everything except locks to a server without the module, then make this one refuse writes
+    MoveOut {
+        /// The address of the new, empty server
+        new: String,
+        /// Read the password of the new server from this file
+        #[arg(long, value_name = "FILE")]
+        new_password_file: Option<PathBuf>,
+    },
     /// Print the completions for a shell
     Completions { shell: clap_complete::Shell },
     /// Write the man pages into a folder

@@ -56,6 +56,12 @@ impl Fields {
     }
 }
 
+/// Returns the entry of redis-lock in the server's list of modules. Every user may send HELLO.
+pub fn module(server: &mut Server) -> Result<Option<Fields>> {
+    let modules = server.call::<Fields>(&cmd("HELLO"))?.list("modules");
+    Ok(modules.into_iter().find(|module| module.text("name") == "redislock"))
+}
+
 /// Calls `each` for all locks of the server whose keys match the pattern.
 pub fn scan(
     server: &mut Server,

@@ -9,6 +9,7 @@ mod doctor;
 mod failure;
 mod locks;
 mod manual;
+mod move_out;
 mod output;
 mod release;
 mod run;
@@ -18,7 +19,7 @@ mod top;
 mod watch;
 
 use address::Address;
-use args::{Args, Command};
+use args::{Args, Command, Connection};
 use clap::Parser;
 use failure::{Result, USAGE};
 use output::Output;
@@ -58,6 +59,14 @@ fn execute(args: Args, out: Output) -> Result<u8> {
         Command::Watch { prefix, enable } => watch::watch(&address()?, &prefix, enable, out),
         Command::Top => top::top(address()?, out),
         Command::Release(which) => release::release(&address()?, &which, out),
+        Command::MoveOut { new, new_password_file } => {
+            let new = Connection {
+                url: Some(new),
+                password_file: new_password_file,
+                ..args.connection.clone()
+            };
+            move_out::move_out(&address()?, &Address::read(&new)?, out)
+        }
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { folder } => manual::pages(&folder),
     }?;

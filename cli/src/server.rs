@@ -70,6 +70,10 @@ impl Server {
 }
 
 pub fn explain(server: &str, error: &RedisError) -> Failure {
+    // The first error of a pipeline is enough.
+    let first =
+        error.clone().into_server_errors().and_then(|all| Some(all.first()?.1.clone().into()));
+    let error = first.as_ref().unwrap_or(error);
     let (code, text) = match (error.code(), error.detail().unwrap_or_default()) {
         (_, detail) if detail.starts_with("unknown command 'LOCK.") => {
             (NO_SERVER, "this server has not loaded redis-lock".to_owned())

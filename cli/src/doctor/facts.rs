@@ -4,9 +4,9 @@ use super::access;
 use super::finding::Finding;
 use crate::clock::now;
 use crate::failure::Result;
-use crate::locks::Fields;
+use crate::locks::{self, Fields};
 use crate::server::{Server, beside};
-use redis_lock_client::redis::{ConnectionInfo, InfoDict, cmd};
+use redis_lock_client::redis::{ConnectionInfo, InfoDict};
 use std::collections::HashMap;
 
 pub struct Facts {
@@ -23,14 +23,14 @@ pub struct Facts {
 
 impl Facts {
     pub fn gather(mut server: Server, key: &str) -> Result<Self> {
-        // Every user may send HELLO, but INFO and CONFIG can be forbidden or renamed.
-        let modules = server.call::<Fields>(&cmd("HELLO"))?.list("modules");
+        let module = locks::module(&mut server)?;
+        // INFO and CONFIG can be forbidden or renamed.
         let asked = now();
         let info = server.info("everything").unwrap_or_else(|_| InfoDict::new(""));
         let middle_ms = ((asked + now()) / 2).as_millis() as i64;
         Ok(Self {
             host: server.host.clone(),
-            module: modules.into_iter().find(|module| module.text("name") == "redislock"),
+            module,
             replicas: server.replicas().unwrap_or_default(),
             clock_ms: info.get::<i64>("server_time_usec").map(|us| us / 1_000 - middle_ms),
             info,
