@@ -20,6 +20,8 @@ export CARGO_TARGET_DIR := $(CURDIR)/target
 # version of the C library, which is not part of the path.
 MODULE := target/$(addsuffix /,$(firstword $(subst ., ,$(TARGET))))release/libredis_lock.so
 PROGRAM := target/program/redis-lock
+# A build of the program that runs on this machine. It writes the man pages.
+MANUAL := $(PROGRAM)
 
 .PHONY: $(shell sed -nE 's/^([a-z-]+):.*/\1/p' $(firstword $(MAKEFILE_LIST)))
 
@@ -87,8 +89,8 @@ install-program: ## Install only the program, with its man pages and completions
 	fi
 	umask 022
 	install -D -m 755 $(PROGRAM) "$(DESTDIR)$(PREFIX)/bin/redis-lock"
-	$(PROGRAM) man "$(DESTDIR)$(MAN)"
-	$(PROGRAM) completions bash | install -D -m 644 /dev/stdin "$(DESTDIR)$(COMPLETIONS)"
+	$(MANUAL) man "$(DESTDIR)$(MAN)"
+	$(MANUAL) completions bash | install -D -m 644 /dev/stdin "$(DESTDIR)$(COMPLETIONS)"
 
 install-module:
 	@if [ ! -e $(MODULE) ]; then
@@ -136,7 +138,7 @@ fix: ## Format the code and apply the fixes that clippy suggests
 	@cargo fmt --all
 	cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets
 
-test-all: test test-servers test-clients test-program test-model test-faults test-monitoring ## Run all tests (30 minutes)
+test-all: test test-servers test-clients test-program test-model test-faults test-monitoring test-packaging ## Run all tests except test-dist
 
 test-clients: module ## Test the client packages and the examples (CLIENT=go)
 	@.ci/clients $(MODULE) $(CLIENT)
@@ -164,6 +166,9 @@ test-monitoring: setup ## Test the dashboard and the alerts with Prometheus (Deb
 	@.ci/download monitoring
 	cargo test --locked --test monitoring
 
+test-packaging: ## Lint the scripts, the Dockerfile and the workflows
+	@.ci/packaging
+
 servers: ## Download more versions of Redis and Valkey into target/servers (Debian)
 	@.ci/download servers
 
@@ -189,11 +194,17 @@ bench-instructions: module ## Count the instructions of each command with valgri
 	@.ci/setup valgrind
 	$(BENCH) instructions -- $(ARGS) "$$REDIS_SERVER"
 
-deb: build ## Build the Debian package in target/debian
-	@[ -x target/tools/bin/cargo-deb ] || cargo install -q --locked --root target/tools cargo-deb@3.8.0
-	mkdir -p target/packaging
-	$(call settings,/usr/lib/redis/modules) > target/packaging/redis-lock.conf
-	PATH=target/tools/bin:$$PATH cargo deb --no-build --locked --output target/debian/
+deb: build ## Build the Debian packages of the module and the program in target/debian
+	@packaging/deb "$$(dpkg --print-architecture)" target/debian
+
+dist: setup ## Build the files of a release in target/dist (20 minutes; Debian on x86-64)
+	@packaging/dist
+
+test-dist: ## Run each file of target/dist on a server of its kind (as root)
+	@.ci/test-dist
+
+release: ## Set the version, commit, tag and push (VERSION=1.2.3)
+	@packaging/release "$(VERSION)"
 
 clean: ## Remove the folder target
 	@cargo clean

@@ -73,7 +73,8 @@ fn a_server_starts_with_the_installed_settings_and_uninstall_leaves_nothing() {
 /// need root or a running server.
 fn run_on_copy(script: &str, folder: &Path) {
     const STUBS: &str = "set -eu -o pipefail
-        make() { :; }
+        curl() { :; }
+        tar() { :; }
         redis-cli() { :; }
         systemctl() { :; }
         sudo() { \"$@\"; }";
