@@ -10,6 +10,28 @@ export function atExit(task: () => void): void {
   (shared[TASKS] ??= watchProcess()).add(task);
 }
 
+/** The program's own `exit` listeners may still work under a lock, so the task comes after them. */
+function afterExitListeners(task: () => void): void {
+  const isLast = () => process.listeners('exit').at(-1) === onExit;
+
+  function onExit(): void {
+    if (isLast()) return task();
+    // A listener was added just before process.exit(), which calls reallyExit after all listeners.
+    const internals = process as unknown as { reallyExit: (code: number) => void };
+    const { reallyExit } = internals;
+    internals.reallyExit = (code) => {
+      task();
+      reallyExit.call(process, code);
+    };
+  }
+
+  function moveLast(): void {
+    if (!isLast()) process.off('exit', onExit).on('exit', onExit);
+  }
+
+  process.on('exit', onExit).on('newListener', () => queueMicrotask(moveLast));
+}
+
 function watchProcess(): Set<() => void> {
   const tasks = new Set<() => void>();
 
@@ -34,7 +56,8 @@ function watchProcess(): Set<() => void> {
     }
   }
 
-  process.on('exit', runTasks).on('removeListener', standIn).on('newListener', () => queueMicrotask(standIn));
+  afterExitListeners(runTasks);
+  process.on('removeListener', standIn).on('newListener', () => queueMicrotask(standIn));
   standIn();
   return tasks;
 }

@@ -1,6 +1,6 @@
 import { exists, getKeyIndexes } from '@ioredis/commands';
-import type { Driver } from './drivers/driver';
 import { hasCode, LostError } from './errors';
+import type { Link } from './link';
 
 /** A write command, such as `'SET', 'guest', 'alice'`. */
 export type Write = [command: string, ...args: (string | number | Buffer)[]];
@@ -13,14 +13,14 @@ function withPrefix(prefix: string, name: string, args: (string | Buffer)[]): (s
 }
 
 /** Sends LOCK.GUARD. The key of the lock already has its prefix. */
-export async function guard(driver: Driver, key: string, token: number, [name, ...args]: Write): Promise<unknown> {
+export async function guard(link: Link, key: string, token: number, [name, ...args]: Write): Promise<unknown> {
   const words = args.map((arg) => (typeof arg === 'number' ? String(arg) : arg));
   if (typeof name !== 'string' || !words.every((word) => typeof word === 'string' || Buffer.isBuffer(word))) {
     throw new TypeError('guard needs the name of a command, followed by strings, numbers or Buffers');
   }
-  const prefixed = withPrefix(driver.prefix, name.toLowerCase(), words);
+  const prefixed = withPrefix(link.driver.prefix, name.toLowerCase(), words);
   try {
-    return await driver.send(key, ['LOCK.GUARD', key, String(token), name, ...prefixed]);
+    return await link.call(key, ['LOCK.GUARD', key, String(token), name, ...prefixed]);
   } catch (cause) {
     throw hasCode(cause, 'STALE') ? new LostError(`lock ${key}: lost, so ${name} did not run`, { cause }) : cause;
   }

@@ -55,7 +55,7 @@ export class Lease implements Hold {
 
   async guard(...write: Write): Promise<unknown> {
     this.signal.throwIfAborted();
-    return within(Infinity, guard(this.claim.link.driver, this.claim.keys[0], this.token, write), this.signal);
+    return within(Infinity, guard(this.claim.link, this.claim.keys[0], this.token, write), this.signal);
   }
 
   run<T>(work: () => T): T {

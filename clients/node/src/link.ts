@@ -36,11 +36,16 @@ export class Link {
 
   /** Returns the reply as a number, with 0 for nil. */
   async send(key: string, command: Command): Promise<number> {
+    return Number(await this.call(key, command));
+  }
+
+  /** Returns the plain reply. */
+  async call(key: string, command: Command): Promise<unknown> {
     if (this.driver.isClosed()) throw new Error('the Redis client is closed');
     try {
       const reply = await this.route(key, command);
       this.reached = true;
-      return Number(reply);
+      return reply;
     } catch (error) {
       this.reached ||= isRefusal(error);
       throw error;

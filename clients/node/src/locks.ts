@@ -49,8 +49,7 @@ export class Locks {
 
   /** Runs a write command if the token belongs to a holder of the lock, and otherwise throws a LostError. */
   async guard(key: string, token: number, ...write: Write): Promise<unknown> {
-    const { driver } = this.link;
-    return guard(driver, listOf(key, driver.prefix)[0], token, write);
+    return guard(this.link, listOf(key, this.link.driver.prefix)[0], token, write);
   }
 
   private async lease(names: Keys, options: Options | number): Promise<Lease> {

@@ -17,7 +17,7 @@ export interface Options {
   cooldown?: number | undefined;
   /** Is part of the owner that LOCK.INFO shows. */
   name?: string | undefined;
-  /** Keeps the lock for this long after the grant, even if the work ends earlier. */
+  /** Keeps the lock for this long after the grant, even if the work ends, fails or crashes earlier. */
   atLeast?: number | undefined;
   /** Cancels the wait, and aborts the signal of the work. */
   signal?: AbortSignal | undefined;

@@ -18,14 +18,12 @@ export interface Grant {
 export class Wait {
   private readonly end: number;
   private readonly keep: number;
-  private atLeastChecked: boolean;
   private knownToServer = false;
 
   constructor(private readonly claim: Claim) {
-    const { wait, ttl, atLeast } = claim.settings;
+    const { wait, ttl } = claim.settings;
     this.end = now() + wait;
     this.keep = Math.min(KEEP_MS, ttl);
-    this.atLeastChecked = atLeast <= ttl;
   }
 
   async run(): Promise<Grant> {
@@ -68,12 +66,8 @@ export class Wait {
   private async ask(queue: boolean): Promise<number> {
     const { claim } = this;
     const { ttl, shared, limit, cooldown, atLeast } = claim.settings;
-    if (!this.atLeastChecked) {
-      // The owner holds nothing yet, so this only shows whether the server allows such a long lease.
-      await this.inTime(claim.link.send(claim.keys[0], claim.command('EXTEND', atLeast)));
-      this.atLeastChecked = true;
-    }
-    const command = claim.command('ACQUIRE', ttl);
+    // A first lease that covers atLeast survives a crash, and the server refuses too long a time before the work.
+    const command = claim.command('ACQUIRE', Math.max(ttl, atLeast));
     if (shared) command.push('SHARED');
     if (limit) command.push('LIMIT', String(limit));
     if (cooldown) command.push('COOLDOWN', String(cooldown));

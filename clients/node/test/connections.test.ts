@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis } from 'ioredis';
 import { Locks, LostError } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
 import { proxyTo } from './proxy';
@@ -45,6 +46,18 @@ suite('connections', {
     await locks.using('k', ignore);
   },
 
+  async 'guard gives up on a dead connection, and then uses a new one'(scene) {
+    const server = await scene.server();
+    const proxy = await proxyTo(scene, server.port);
+    const locks = await scene.locks({ port: proxy.port });
+    const token = await server.take('k');
+    const write = () => locks.guard('k', token, 'SET', 'n', 1);
+    await eventually('a write', () => write().catch(ignore));
+    proxy.cut();
+    await assert.rejects(write(), /does not answer/);
+    await eventually('a write on a new connection', () => write().catch(ignore));
+  },
+
   async keyPrefix(scene) {
     const { port, redis } = await scene.server();
     const locks = await scene.locks({ port, keyPrefix: 'app:' });
@@ -82,3 +95,17 @@ suite('connections', {
     },
   }),
 });
+
+suite('Sentinel', {
+  async 'a frozen sentinel is skipped'(scene) {
+    const master = await scene.server();
+    const start = () => scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const [first, second] = [await start(), await start()];
+    const client = new Redis({ name: 'main', sentinels: [first, second].map(({ port }) => ({ host, port })) });
+    scene.cleanups.push(() => client.disconnect());
+    await client.on('error', ignore).ping();
+    first.program.child.kill('SIGSTOP');
+    const locks = new Locks(client, { shared: true });
+    await eventually('a lock', () => locks.using('k', () => true).catch(ignore));
+  },
+}, ['ioredis']);

@@ -9,7 +9,8 @@ async function ends(scene: Scene, code: string, status: unknown, server?: Server
   // Freeing has a time limit, which a busy machine can miss.
   for (const key of 'abc') {
     const program = scene.withLocks(target ?? { port }, `
-      const hold = await locks.acquire('${key}');
+      const key = '${key}';
+      const hold = await locks.acquire(key);
       const terminate = () => process.kill(process.pid, 'SIGTERM');
       ${code}`);
     assert.equal(await program.ended, status, program.output);
@@ -64,6 +65,27 @@ suite('signals and exits', {
     const server = await scene.server();
     await ends(scene, `await locks.acquire('job', { atLeast: ${2 * LONG}, shared: true }); process.exit()`, 0, server);
     assert.equal(await server.redis.exists('job'), 1);
+  },
+
+  async 'atLeast survives a crash'(scene) {
+    const server = await scene.server();
+    const program = scene.withLocks({ port: server.port }, `
+      await locks.acquire('job', { atLeast: ${2 * LONG} });
+      process.kill(process.pid, 'SIGKILL');`);
+    assert.equal(await program.ended, 'SIGKILL', program.output);
+    assert.ok(Number(await server.info('job', 'ttl-ms')) > LONG);
+  },
+
+  async 'exit listeners still have the lock'(scene) {
+    for (const end of ['process.exit()', 'throw new Error()', 'close()']) {
+      const server = await scene.server();
+      await ends(scene, `
+        const { execFileSync } = await import('node:child_process');
+        process.once('exit', () => {
+          process.exitCode = 6 + Number(execFileSync('redis-cli', ['-p', '${server.port}', 'EXISTS', key]));
+        });
+        ${end}`, 7, server);
+    }
   },
 
   async 'a frozen server does not stop the exit'(scene) {

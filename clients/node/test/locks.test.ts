@@ -87,9 +87,9 @@ suite('locks', {
 
   async 'work that hangs on a frozen server does not hold the caller up'(scene) {
     const { server, locks } = await scene.simple();
-    const done = locks.using('k', 1500, (_, token) => {
+    const done = locks.using('k', 1500, () => {
       server.program.child.kill('SIGSTOP');
-      return locks.guard('k', token, 'SET', 'n', 1);
+      return server.redis.set('n', 1);
     });
     await assert.rejects(done, LostError);
   },

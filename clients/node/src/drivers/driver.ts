@@ -25,7 +25,7 @@ export interface Driver {
   isClosed(): boolean;
   /** Calls back when the client closes, or moves to another master. */
   onChange(callback: () => void): void;
-  /** Sends a command with the user's client to the server that has the key. Adds no prefix. */
+  /** Sends a command with the user's client to the server of a cluster that has the key. Adds no prefix. */
   send(key: string, command: Command): Promise<unknown>;
   /** Prepares a connection to the master, or to any master of a cluster. */
   duplicate(): Promise<Connection>;

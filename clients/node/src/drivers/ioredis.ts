@@ -13,7 +13,8 @@ export interface IoRedis extends EventEmitter {
     path?: string;
     tls?: object;
     keyPrefix?: string;
-    sentinels?: unknown;
+    sentinels?: unknown[] | null;
+    sentinelCommandTimeout?: number;
     enableTLSForSentinelMode?: boolean;
   };
   nodes(role: 'master'): IoRedis[];
@@ -35,6 +36,11 @@ const SINGLE_USE = {
   enableOfflineQueue: true,
   disconnectTimeout: 0,
 };
+
+/** Without a time limit, ioredis never gets from a frozen sentinel to the next one. */
+function sentinelTimeoutOf({ options: { sentinels, sentinelCommandTimeout } }: IoRedis): number | undefined {
+  return sentinelCommandTimeout ?? (sentinels && sentinels.length > 1 ? 500 : undefined);
+}
 
 function addressOf({ options, stream }: IoRedis): Address {
   const { host, port, path, username, password, db, sentinels } = options;
@@ -61,13 +67,13 @@ export function ioredisDriver(client: IoRedis): Driver {
     onChange: (callback) => client.on('end', callback),
     addresses: () => addresses,
     async send(key, command) {
-      if (!cluster) return client.call(...command);
       const reply = await routed(client, key).call(...command);
       addresses = client.nodes('master').map(addressOf);
       return reply;
     },
     duplicate() {
-      const copy = (cluster ? anyOf(client.nodes('master')) : client).duplicate(SINGLE_USE);
+      const options = { ...SINGLE_USE, sentinelCommandTimeout: sentinelTimeoutOf(client) };
+      const copy = (cluster ? anyOf(client.nodes('master')) : client).duplicate(options);
       return Promise.resolve({
         async open(onBreak) {
           copy.on('error', onBreak).on('end', () => onBreak(new Error('the connection has closed')));

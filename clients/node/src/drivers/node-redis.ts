@@ -25,7 +25,6 @@ interface Sentinel extends Base {
   getMasterNode: unknown;
   /** The only way to the options of the master's connection. */
   _execute<T>(readonly: false, use: (master: Single) => Promise<T>): Promise<T>;
-  sendCommand(readonly: false, command: Command): Promise<unknown>;
 }
 
 export type NodeRedis = Single | Cluster | Sentinel;
@@ -62,10 +61,9 @@ export function nodeRedisDriver(client: NodeRedis): Driver {
     },
     addresses: () => masters.map(addressOf),
     async send(key, command) {
-      if ('getMasterNode' in client) return client.sendCommand(false, command);
-      if (!('masters' in client)) return client.sendCommand(command);
-      const reply = await client.sendCommand(key, false, command);
-      masters = mastersOf(client);
+      const cluster = client as Cluster;
+      const reply = await cluster.sendCommand(key, false, command);
+      masters = mastersOf(cluster);
       return reply;
     },
     async duplicate() {
