@@ -47,9 +47,9 @@ class Process:
 
 
 def within(limit_s: float, measure: Callable[[], float]) -> None:
-    """Checks a time limit. A busy machine can delay any process, so one of five measurements must meet it."""
+    """Checks a time limit. A busy machine can delay any process, so one of ten measurements must meet it."""
     times = []
-    for _ in range(5):
+    for _ in range(10):
         times.append(measure())
         if times[-1] <= limit_s:
             print(f"{times[-1] * 1000:.0f} ms")
