@@ -26,20 +26,18 @@ use output::Output;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let (out, result) = match run::as_helper() {
-        Some(result) => (Output { is_json: false }, result),
-        None => match Args::try_parse() {
-            Ok(args) => {
-                let out = Output { is_json: args.json };
-                (out, execute(args, out))
-            }
-            Err(error) => {
-                let _ = error.print();
-                return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
-            }
-        },
+    if let Some(code) = run::as_helper() {
+        return ExitCode::from(code);
+    }
+    let args = match Args::try_parse() {
+        Ok(args) => args,
+        Err(error) => {
+            let _ = error.print();
+            return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
+        }
     };
-    ExitCode::from(result.unwrap_or_else(|failure| {
+    let out = Output { is_json: args.json };
+    ExitCode::from(execute(args, out).unwrap_or_else(|failure| {
         // `-E 0` keeps cron from sending mail.
         if failure.code != 0 {
             out.warn(&failure.message);

@@ -41,10 +41,11 @@ fn check_events(server: &mut Server, enable: bool, out: Output) -> Result {
 }
 
 fn listen(mut server: Server, prefix: &str, out: Output) -> Result {
+    let escaped: String = prefix.chars().flat_map(|character| ['\\', character]).collect();
+    // `psubscribe` of the crate `redis` would hide a refusal.
+    server.call::<()>(cmd("PSUBSCRIBE").arg(format!("__keyspace@*__:{escaped}*")))?;
     let failed = |error| explain(&server.name, &error);
     let mut events = server.connection.as_pubsub();
-    let escaped: String = prefix.chars().flat_map(|character| ['\\', character]).collect();
-    events.psubscribe(format!("__keyspace@*__:{escaped}*")).map_err(failed)?;
     loop {
         match events.get_message() {
             Ok(message) => print(&message, &server.name, out).unwrap_or(Ok(()))?,

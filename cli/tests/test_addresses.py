@@ -26,7 +26,8 @@ def test_sentinels_of_which_one_is_dead(site: Site) -> None:
     dead.kill()
     site.url = url(dead, sentinel, scheme="redis+sentinel") + "/main/3"
     assert [it["db"] for it in site.json("run k -- redis-lock --json list")] == [3]
-    assert "redis+sentinel://" in site.shell(f"redis-lock -u {url(sentinel)} list", 64).stderr
+    for command in "list", "run k -- true":
+        assert "redis+sentinel://" in site.shell(f"redis-lock -u {url(sentinel)} {command}", 64).stderr
 
 
 def test_a_majority(site: Site) -> None:

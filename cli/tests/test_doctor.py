@@ -50,6 +50,12 @@ def test_a_setting(site: Site, settings: str, fault: str) -> None:
     assert site.server.client.info()["rdb_changes_since_last_save"] == 0
 
 
+def test_sentinel_needs_role(site: Site) -> None:
+    site.use(*GOOD, "user default on nopass ~* &* +@all -role")
+    site.use_sentinel(replicas=0)
+    mend(site, "FAIL acl")
+
+
 def test_many_waiters(site: Site) -> None:
     site.use(*GOOD, "redislock.max-waiters 1").call("LOCK.ACQUIRE", "k", "other", 600_000)
     site.start("redis-lock", "run", "k", "--", "true")

@@ -35,6 +35,10 @@ class Job:
         return time.monotonic()
 
 
+def status_after(number: int) -> int:
+    return -number if number in (signal.SIGINT, signal.SIGKILL) else 128 + number
+
+
 def parent(stat: Path) -> int | None:
     try:
         return int(stat.read_text().rpartition(") ")[2].split()[1])
@@ -47,7 +51,7 @@ def test_a_signal_ends_the_group_and_frees_the_lock(site: Site, number: int) -> 
     job = Job(site, PLAIN)
     [watcher] = job.watchers()
     os.kill(job.pid, number)
-    assert job.program.wait() == 128 + number
+    assert job.program.wait() == status_after(number)
     assert job.is_gone()
     assert not is_running(watcher)
     assert not site.server.call("EXISTS", "k")
@@ -59,7 +63,7 @@ def test_a_signal_during_the_wait_starts_nothing(site: Site, number: int) -> Non
     job = site.start("redis-lock", "run", "k", "--", "echo", "ran")
     eventually("it waits", lambda: site.server.waiters("k"))
     job.process.send_signal(number)
-    assert job.wait() in (128 + number, -signal.SIGKILL)
+    assert job.wait() == status_after(number)
     job.read("(end of output)")
     eventually("the queue is empty", lambda: not site.server.waiters("k"))
 
@@ -166,6 +170,7 @@ def test_a_job_survives_a_failover(site: Site) -> None:
     job = Job(site, "echo $$ $$; read x")
     eventually("the replica has the lock", lambda: replica.call("EXISTS", "k"))
     site.server.kill()
+    site.shell("redis-lock run started-during-the-failover -- true")
     eventually("the new master extends it", lambda: replica.client.info("redislock")["redislock_extends"])
     job.program.send("")
     assert job.program.wait() == 0

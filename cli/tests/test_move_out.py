@@ -18,9 +18,14 @@ def write_until_refused(server: Server) -> tuple[int, float]:
     """Returns the number of transactions that succeeded, and the time of the refusal."""
     end, count = time.monotonic() + LIMIT_S, 0
     while time.monotonic() < end:
-        writes = server.client.pipeline().incr("count").delete(f"key:{count}").rpush(f"list:{count % 99}", count)
+        writes = server.client.pipeline()
+        writes.incr("count")
+        writes.delete(f"key:{count}")
+        writes.rpush(f"list:{count % 99}", count)
+        writes.xreadgroup("group", "reader", {"stream": ">"}, count=1)
+        writes.move(f"key:{KEYS - count}", 7)
         try:
-            writes.xreadgroup("group", "reader", {"stream": ">"}, count=1).move(f"key:{KEYS - count}", 7).execute()
+            writes.execute()
         except redis.ResponseError:
             break
         count += 1

@@ -84,6 +84,11 @@ def test_watch_prints_the_events_of_a_prefix(site: Site) -> None:
     assert watch.wait() == 69
 
 
+def test_watch_names_a_missing_permission(site: Site) -> None:
+    site.server.call("ACL", "SETUSER", "default", "resetchannels")
+    assert "NOPERM" in site.shell("redis-lock watch --enable", 69).stderr
+
+
 def test_install_brings_completions_and_man_pages(site: Site) -> None:
     make = f"env -u MAKEFLAGS make -C {ROOT} PROGRAM={PROGRAM} PREFIX=$PWD/prefix"
     site.shell(f"{make} install && prefix/bin/redis-lock run k -- true")

@@ -112,6 +112,7 @@ def test_a_process_that_leaves_the_group_is_not_waited_for(site: Site) -> None:
         ("--limit 0 k -- true", 64, "--limit"),
         ("{1..65} -- true", 64, "64 keys"),
         ("k -- no-such-program", 127, "no-such-program"),
+        ("--json k -- no-such-program", 127, '{"error":'),
         ("k -- /", 126, "cannot run /"),
     ],
 )

@@ -49,6 +49,15 @@ def test_the_job_reads_from_the_terminal_and_ctrl_c_ends_it(site: Site, terminal
     assert not site.server.call("EXISTS", "k")
 
 
+@pytest.mark.parametrize("locked", ["redis-lock run k --", "flock k"])
+def test_ctrl_c_also_stops_the_calling_script(site: Site, terminal: Terminal, locked: str) -> None:
+    terminal.press(f"""bash -c '{locked} sh -c "echo $((6 * 7)); read x"; touch next'""", "Enter")
+    terminal.shows("42")
+    terminal.press("C-c")
+    terminal.shows("[130]")
+    assert not (site.folder / "next").exists()
+
+
 def test_a_script_gets_the_terminal_back(terminal: Terminal) -> None:
     terminal.press("sh -c 'redis-lock run k -- true; echo $((6 * 7)); read x; echo got $x'", "Enter")
     terminal.shows("42")

@@ -22,7 +22,7 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub fn gather(mut server: Server, key: &str) -> Result<Self> {
+    pub fn gather(mut server: Server, key: &str, has_sentinels: bool) -> Result<Self> {
         let module = locks::module(&mut server)?;
         // INFO and CONFIG can be forbidden or renamed.
         let asked = now();
@@ -35,7 +35,7 @@ impl Facts {
             clock_ms: info.get::<i64>("server_time_usec").map(|us| us / 1_000 - middle_ms),
             info,
             settings: server.settings("*").unwrap_or_default(),
-            access: access::check(server, key),
+            access: access::check(server, key, has_sentinels),
         })
     }
 

@@ -39,8 +39,10 @@ const CHECKS: [(&str, Check); 13] = [
 pub fn doctor(address: &Address, key: &str, out: Output) -> Result<u8> {
     let progress = out.progress("asking the servers");
     let mut findings = Vec::new();
+    let has_sentinels = matches!(address.kind, Kind::Sentinel { .. });
     let mut visit = |host: &ConnectionInfo| {
-        let facts = Server::connect(host).and_then(|server| Facts::gather(server, key));
+        let facts =
+            Server::connect(host).and_then(|server| Facts::gather(server, key, has_sentinels));
         let unreachable =
             |text| fail(text, "start the server, or correct the address or the login");
         facts

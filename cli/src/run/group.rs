@@ -43,6 +43,10 @@ impl Group {
         self.grace_end = self.grace_end.min(now() + self.grace);
     }
 
+    pub fn is_ending(&self) -> bool {
+        self.grace_end != Duration::MAX
+    }
+
     pub fn is_empty(&self) -> bool {
         killpg(self.id, None) == Err(Errno::ESRCH)
     }

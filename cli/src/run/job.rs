@@ -1,26 +1,25 @@
 //! Starts the job and its watcher, and notices when they stop or end.
 
 use super::group::Group;
-use super::signals::exit_code;
 use super::{starter, terminal, watcher};
 use crate::failure::Result;
 use crate::output::Output;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::waitpid;
 use nix::unistd::{Pid, dup, getpgrp};
-use rustix::process::{WaitOptions, WaitStatus, wait};
+use rustix::process::{WaitOptions, wait};
 use std::ffi::OsString;
 use std::io::{PipeReader, PipeWriter, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 pub struct Job {
     pub group: Group,
-    /// The exit code of the group's leader.
-    code: Option<u8>,
+    /// How the group's leader has ended.
+    status: Option<ExitStatus>,
     needs_terminal: bool,
     watcher: Option<Pid>,
     pipe: (PipeReader, PipeWriter),
@@ -32,9 +31,11 @@ impl Job {
         variables: [(&str, String); 3],
         deadline: Duration,
         grace: Duration,
+        out: Output,
     ) -> Result<Self> {
         // Adopt the job's orphans. If nobody reaps them, as in many containers, the group never ends.
-        nix::sys::prctl::set_child_subreaper(true)?;
+        // QEMU does not support this, and leaves them to the first process.
+        let _ = nix::sys::prctl::set_child_subreaper(true);
         let pipe = std::io::pipe()?;
         fcntl(&pipe.1, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let watcher = Some(start_watcher(&pipe.0)?);
@@ -43,8 +44,9 @@ impl Job {
         let mut group = Group::new(Pid::this(), deadline, grace);
         let mut starter = helper(starter::ROLE);
         starter.arg(inherited.as_raw_fd().to_string()).arg(group.encode());
+        starter.arg(out.is_json.to_string());
         group.id = spawn(starter.args(command).envs(variables))?;
-        Ok(Self { group, code: None, needs_terminal: false, watcher, pipe })
+        Ok(Self { group, status: None, needs_terminal: false, watcher, pipe })
     }
 
     pub fn extend(&mut self, deadline: Duration) {
@@ -59,15 +61,15 @@ impl Job {
         let _ = self.pipe.1.write_all(self.group.encode().as_bytes());
     }
 
-    /// Reaps the processes that have ended. Returns the job's exit code when its group is empty.
-    pub fn check(&mut self, out: Output) -> Result<Option<u8>> {
+    /// Reaps the processes that have ended. Returns the job's status when its group is empty.
+    pub fn check(&mut self, out: Output) -> Result<Option<ExitStatus>> {
         // The function of `nix` would lose the status of a death by a real-time signal.
         while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             let id = Pid::from_raw(id.as_raw_pid());
             if let Some(signal) = status.stopping_signal() {
                 self.note_stop(signal, out);
             } else if id == self.group.id {
-                self.note_end(status);
+                self.note_end(ExitStatus::from_raw(status.as_raw()));
             } else if self.watcher.take_if(|it| *it == id).is_some() && status.signaled() {
                 self.tell_watcher();
                 self.watcher = Some(start_watcher(&self.pipe.0)?);
@@ -78,7 +80,7 @@ impl Job {
             self.group.send(Signal::SIGCONT);
         }
         self.group.kill_if_late();
-        Ok(self.code.filter(|_| self.group.is_empty()))
+        Ok(self.status.filter(|_| self.group.is_empty()))
     }
 
     fn note_stop(&mut self, signal: i32, out: Output) {
@@ -92,14 +94,18 @@ impl Job {
         }
     }
 
-    fn note_end(&mut self, status: WaitStatus) {
-        let signal = status.terminating_signal();
-        self.code = signal.map(exit_code).or(status.exit_status().map(|code| code as u8));
-        // The background jobs of a shell script ignore Ctrl-C.
-        if signal == Some(Signal::SIGINT as i32) {
+    fn note_end(&mut self, status: ExitStatus) {
+        self.status = Some(status);
+        let had_terminal = terminal::pass(self.group.id, getpgrp());
+        let is_ctrl_c = had_terminal && !self.group.is_ending();
+        if status.signal() == Some(Signal::SIGINT as i32) {
+            // The background jobs of a shell script ignore Ctrl-C.
             self.group.end(Signal::SIGTERM);
+            // Ctrl-C has reached only the job, but must stop the caller's script too.
+            if is_ctrl_c {
+                let _ = killpg(getpgrp(), Signal::SIGINT);
+            }
         }
-        terminal::pass(self.group.id, getpgrp());
     }
 }
 

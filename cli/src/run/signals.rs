@@ -2,6 +2,8 @@
 
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use std::future::poll_fn;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -30,7 +32,12 @@ impl Signals {
     }
 }
 
-/// Returns the exit code that a shell reports after a death by this signal.
-pub fn exit_code(signal: i32) -> u8 {
-    128 + signal as u8
+/// Returns the exit code that a shell reports for this status. After SIGINT, dies by that signal
+/// instead, because bash continues a script if its child has handled Ctrl-C.
+pub fn pass_on(status: ExitStatus) -> u8 {
+    // The first process of a container cannot die by its own signal.
+    if status.signal() == Some(SIGINT as i32) && std::process::id() != 1 {
+        let _ = signal_hook::low_level::emulate_default_handler(SIGINT as i32);
+    }
+    status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()) as u8
 }

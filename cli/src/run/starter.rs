@@ -6,6 +6,7 @@
 use super::group::Group;
 use super::terminal;
 use crate::failure::{Failure, LOST};
+use crate::output::Output;
 use nix::unistd::{Pid, close, getpgid};
 use std::ffi::OsString;
 use std::io::{ErrorKind, IsTerminal, stdin, stdout};
@@ -14,18 +15,23 @@ use std::process::Command;
 
 pub const ROLE: &str = "--internal-starter";
 
-/// Returns only if the job cannot start, or with `None` if the arguments are not those of a starter.
-pub fn serve(args: &[OsString]) -> Option<Failure> {
-    let [pipe, group, program, args @ ..] = args else { return None };
-    let pipe: i32 = pipe.to_str()?.parse().ok()?;
-    let mut group = Group::decode(group.to_str()?)?;
+/// Returns an exit code if the job cannot start, or `None` if the arguments are not those of a starter.
+pub fn serve(args: &[OsString]) -> Option<u8> {
+    let [pipe, group, is_json, program, args @ ..] = args else { return None };
+    let failure =
+        start(pipe.to_str()?.parse().ok()?, Group::decode(group.to_str()?)?, program, args);
+    Output { is_json: is_json == "true" }.warn(&failure.message);
+    Some(failure.code)
+}
+
+fn start(pipe: i32, mut group: Group, program: &OsString, args: &[OsString]) -> Failure {
     group.id = Pid::this();
     if let Err(error) = std::fs::write(format!("/proc/self/fd/{pipe}"), group.encode()) {
-        return Some(Failure::new(126, format!("cannot reach the watcher: {error}")));
+        return Failure::new(126, format!("cannot reach the watcher: {error}"));
     }
     let _ = close(pipe);
     if group.time_left().is_zero() {
-        return Some(Failure::new(LOST, "the lock was lost before the job could start"));
+        return Failure::new(LOST, "the lock was lost before the job could start");
     }
     // In a pipeline, another program may need the terminal. The job then gets it when it first uses it.
     if stdin().is_terminal()
@@ -36,5 +42,5 @@ pub fn serve(args: &[OsString]) -> Option<Failure> {
     }
     let error = Command::new(program).args(args).exec();
     let code = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
-    Some(Failure::new(code, format!("cannot run {}: {error}", program.display())))
+    Failure::new(code, format!("cannot run {}: {error}", program.display()))
 }
