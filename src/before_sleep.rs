@@ -19,7 +19,7 @@ use crate::server::api::{self, Access, Level, OtherType, OwnedName, log};
 use crate::server::call::Permission;
 use crate::server::socket;
 use crate::server::{Context, Name};
-use crate::{state, waiters};
+use crate::{listeners, state, waiters};
 use redis_lock_core::{Event, KeyRef, Now, Unavailable};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -31,8 +31,8 @@ const MAX_TIMED_OUT: usize = 256;
 /// The maximum number of wait queues in which one call of [`run`] grants locks.
 const MAX_GRANTED: usize = 256;
 /// The maximum number of lock table entries that one call of [`run`] examines to free memory after
-/// FLUSHALL.
-pub const MAX_RECLAIMED: u32 = 16_384;
+/// FLUSHALL or a demotion.
+pub const MAX_RECLAIMED: u32 = 1_024;
 /// The minimum duration of a slow call of [`run`], in milliseconds.
 const SLOW_MS: u64 = 2;
 
@@ -72,15 +72,22 @@ pub fn run(ctx: Context<'_>) {
 fn work(ctx: Context<'_>, now: Now) -> bool {
     waiters::return_abandoned();
     effects::report_removed(ctx);
-    apply(ctx, now, Event::Reclaim { max: MAX_RECLAIMED });
+    let has_to_reclaim = reclaim(ctx, now);
     let is_paused = api::is_write_paused();
     apply(ctx, now, Event::TimeOut { max: MAX_TIMED_OUT, is_paused });
     if !can_write() {
-        return false;
+        return has_to_reclaim;
     }
     confirm::ask(ctx);
     apply(ctx, now, Event::Expire { max: MAX_EXPIRED });
-    grant_next(ctx, now)
+    grant_next(ctx, now) || has_to_reclaim
+}
+
+/// Frees some flushed locks and forgotten listeners. Returns whether more are left. The rest cannot
+/// wait for [`cron`], because an owner hears of a flush only when its lock is freed.
+fn reclaim(ctx: Context<'_>, now: Now) -> bool {
+    apply(ctx, now, Event::Reclaim { max: MAX_RECLAIMED });
+    listeners::free_forgotten(MAX_RECLAIMED) || state::read(|engine| engine.has_to_reclaim())
 }
 
 fn can_write() -> bool {
@@ -196,10 +203,7 @@ pub fn cron() {
         state::request_work();
     }
     let is_waiting = state::read(|engine| {
-        engine.has_to_reclaim()
-            || engine.has_departures()
-            || engine.has_ready()
-            || engine.has_ended_connections()
+        engine.has_departures() || engine.has_ready() || engine.has_ended_connections()
     });
     if is_waiting {
         state::request_work();

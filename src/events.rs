@@ -50,9 +50,8 @@ pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
         ServerEvent::LoadingEnded => {}
         ServerEvent::Flushed(db) => {
             apply(ctx, Event::Flushed(db));
-            listeners::notify_flushed(ctx);
             if Flags::of_server().is_loading() {
-                reclaim_uncounted();
+                reclaim_uncounted(ctx);
             }
         }
         ServerEvent::Swapped(a, b) => apply(ctx, Event::Swapped(a, b)),
@@ -83,10 +82,12 @@ fn forget_last_master() {
 
 /// Frees the memory of all flushed locks, without counting them in the stats. `before_sleep` cannot
 /// free this memory, because it does not run while the server loads an AOF.
-fn reclaim_uncounted() {
+fn reclaim_uncounted(ctx: Context<'_>) {
     let event = Event::Reclaim { max: before_sleep::MAX_RECLAIMED };
-    while state::read(|engine| engine.has_to_reclaim()) && state::step(state::now(), event).is_ok()
+    while state::read(|engine| engine.has_to_reclaim())
+        && let Ok(output) = state::step(state::now(), event)
     {
+        listeners::notify(ctx, &output);
     }
 }
 

@@ -12,8 +12,12 @@ use std::collections::BTreeMap;
 
 /// An owner, and the channel that it has chosen.
 type Listener = (Owner, Bytes);
+type Listeners = BTreeMap<LockId, Vec<Listener>>;
 
-static LISTENERS: Global<BTreeMap<LockId, Vec<Listener>>> = Global::new(BTreeMap::new());
+static LISTENERS: Global<Listeners> = Global::new(BTreeMap::new());
+
+/// The listeners from before a demotion. Freeing them all at once would pause the server.
+static FORGOTTEN: Global<Vec<Listeners>> = Global::new(Vec::new());
 
 /// Remembers the channel of an owner for those of the `locks` that the owner holds.
 pub fn add(locks: impl Iterator<Item = LockId>, owner: &[u8], channel: &[u8]) {
@@ -23,12 +27,14 @@ pub fn add(locks: impl Iterator<Item = LockId>, owner: &[u8], channel: &[u8]) {
         if state::read(|engine| engine.lock(id).is_some_and(holds)) {
             remove(id, owner);
             let listener = (Owner::from(owner), Bytes::from(channel));
-            LISTENERS.with(|all| all.entry(id).or_default().push(listener));
+            // Most locks have one holder, but an empty vector would grow to four elements.
+            let for_one = || Vec::with_capacity(1);
+            LISTENERS.with(|all| all.entry(id).or_insert_with(for_one).push(listener));
         }
     }
 }
 
-/// Tells the owners whose holds have ended.
+/// Tells the owners whose holds have ended. After a flush, the engine ends the holds step by step.
 pub fn notify(ctx: Context<'_>, output: &Output) {
     if LISTENERS.with(|all| all.is_empty()) {
         return;
@@ -50,25 +56,18 @@ pub fn notify(ctx: Context<'_>, output: &Output) {
     }
 }
 
-/// Tells the owners whose locks FLUSHDB or FLUSHALL has removed. The engine frees these locks later,
-/// and step by step.
-pub fn notify_flushed(ctx: Context<'_>) {
-    let mut gone = Vec::new();
-    LISTENERS.with(|all| {
-        all.retain(|id, listeners| {
-            let is_held = state::read(|engine| engine.has_lock(*id));
-            if !is_held {
-                gone.append(listeners);
-            }
-            is_held
-        });
-    });
-    gone.iter().for_each(|listener| publish(ctx, listener));
-}
-
 /// Forgets all channels, because a replica neither grants locks nor ends holds.
 pub fn clear() {
-    LISTENERS.with(BTreeMap::clear);
+    let all = LISTENERS.with(std::mem::take);
+    FORGOTTEN.with(|forgotten| forgotten.push(all));
+}
+
+/// Frees the forgotten listeners of at most `max` locks. Returns whether any may be left.
+pub fn free_forgotten(max: u32) -> bool {
+    FORGOTTEN.with(|forgotten| {
+        forgotten.pop_if(|all| (0..max).any(|_| all.pop_first().is_none()));
+        !forgotten.is_empty()
+    })
 }
 
 fn remove(lock: LockId, owner: &[u8]) -> Option<Listener> {

@@ -5,7 +5,7 @@ use crate::support::{Client, Server, eventually};
 
 const LOCKS: usize = 20_000;
 
-fn used(client: &mut Client) -> i64 {
+pub fn used(client: &mut Client) -> i64 {
     client.info("used_memory").parse().expect("bytes")
 }
 

@@ -2,5 +2,6 @@
 
 mod clock;
 mod expiry;
+mod listeners;
 mod memory;
 mod pauses;
