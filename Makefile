@@ -190,6 +190,15 @@ bench-confirmed: module ## Measure confirmed grants and failovers, beside WAIT a
 bench-positions: module ## Measure the memory of waiters with QUEUE, and pauses when many leave (1 minute)
 	@$(BENCH) positions -- $(ARGS) "$$REDIS_SERVER"
 
+bench-growth: module ## Measure memory and pauses with up to ten million locks (20 minutes)
+	@ulimit -n "$$(ulimit -Hn)" # for 10,000 connections
+	cargo run --release --locked -q -p redis-lock-bench --bin growth -- $(ARGS) "$$REDIS_SERVER"
+
+bench-counter: module ## Compare the web service in examples/go-http with redsync (2 minutes; needs Go)
+	@go build -C examples/go-http -o "$(CURDIR)/target/counter-queue"
+	go build -C benches/counter -o "$(CURDIR)/target/counter-polling"
+	$(BENCH) counter -- $(ARGS) "$$REDIS_SERVER"
+
 bench-instructions: module ## Count the instructions of each command with valgrind (5 minutes)
 	@.ci/setup valgrind
 	$(BENCH) instructions -- $(ARGS) "$$REDIS_SERVER"

@@ -56,12 +56,12 @@ pub fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
-/// Waits up to a minute until the closure returns true. `what` describes the condition.
+/// Waits up to three minutes until the closure returns true. `what` describes the condition.
 pub fn wait(what: &str, mut is_done: impl FnMut() -> bool) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(180);
     while !is_done() {
         if Instant::now() > deadline {
-            return Err(format!("after a minute, this is still not the case: {what}").into());
+            return Err(format!("after three minutes, this is still not the case: {what}").into());
         }
         std::thread::sleep(Duration::from_millis(10));
     }

@@ -1,0 +1,86 @@
+//! Locks per second on one server, and on a cluster of three masters.
+
+use crate::Arguments;
+use crate::probe::cpu_us;
+use crate::table::Figures;
+use redis_lock_bench::{Command, OWNER, Result, Server, free_port, wait};
+use std::time::Instant;
+
+/// The first and the last slot of each master, and a hash tag in that range.
+const SHARDS: [(&str, &str, &str); 3] =
+    [("0", "5460", "{b}"), ("5461", "10922", "{c}"), ("10923", "16383", "{a}")];
+const AOF: [&str; 4] = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"];
+const CONNECTIONS: u64 = 50;
+
+/// A way to send the commands for a number of locks.
+type Load = fn(&Server, &[Command], u64) -> Result<()>;
+
+pub fn alone(arguments: &Arguments) -> Result<Figures> {
+    measure(&[arguments.start(&AOF)?])
+}
+
+pub fn cluster(arguments: &Arguments) -> Result<Figures> {
+    let mut masters: Vec<Server> = Vec::new();
+    for (first, last, _) in SHARDS {
+        let bus = free_port()?.to_string();
+        let options = [AOF, ["--cluster-enabled", "yes", "--cluster-port", &bus]].concat();
+        let master = arguments.start(&options)?;
+        master.connect()?.call(&["CLUSTER", "ADDSLOTSRANGE", first, last])?;
+        let port = master.port().to_string();
+        for other in &masters {
+            other.connect()?.call(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus])?;
+        }
+        masters.push(master);
+    }
+    for master in &masters {
+        let mut connection = master.connect()?;
+        wait("the cluster is ready", || {
+            connection.call(&["CLUSTER", "INFO"]).is_ok_and(|it| it.contains("cluster_state:ok"))
+        })?;
+    }
+    measure(&masters)
+}
+
+fn measure(masters: &[Server]) -> Result<Figures> {
+    let loads: [(&str, Load, u64); 2] =
+        [("pipeline", pipeline, 900_000), ("no pipeline", round_trips, 150_000)];
+    let all_cpu_us = || masters.iter().map(cpu_us).sum::<Result<f64>>();
+    let mut figures = Figures::default();
+    for (name, load, count) in loads {
+        let (cpu, start) = (all_cpu_us()?, Instant::now());
+        std::thread::scope(|scope| {
+            let mut clients = Vec::new();
+            for (master, (_, _, tag)) in masters.iter().zip(SHARDS) {
+                let commands = [
+                    Command::new(&format!("LOCK.ACQUIRE {tag}:# {OWNER} 60000"), ":"),
+                    Command::new(&format!("LOCK.RELEASE {tag}:# {OWNER}"), ":1"),
+                ];
+                let share = count / masters.len() as u64;
+                clients.push(scope.spawn(move || load(master, &commands, share)));
+            }
+            clients.into_iter().try_for_each(|it| it.join().map_err(|_| "a client has panicked")?)
+        })?;
+        let count = count as f64;
+        figures.add(format!("{name}: locks per second"), count / start.elapsed().as_secs_f64());
+        figures.add(format!("{name}: CPU time per lock, µs"), (all_cpu_us()? - cpu) / count);
+    }
+    Ok(figures)
+}
+
+fn pipeline(server: &Server, commands: &[Command], count: u64) -> Result<()> {
+    server.connect()?.run(commands, 0..count)
+}
+
+/// Uses many connections, each of which reads a reply before it sends its next command.
+fn round_trips(server: &Server, commands: &[Command], count: u64) -> Result<()> {
+    let mut connections = (0..CONNECTIONS).map(|_| server.connect()).collect::<Result<Vec<_>>>()?;
+    for round in 0..count / CONNECTIONS {
+        for command in commands {
+            for (key, connection) in (round * CONNECTIONS..).zip(&mut connections) {
+                connection.send(std::slice::from_ref(command), key..key + 1)?;
+            }
+            connections.iter_mut().try_for_each(|it| it.receive(command).map(drop))?;
+        }
+    }
+    Ok(())
+}
