@@ -85,6 +85,11 @@ fn waiters_are_granted_in_order_when_the_quarantine_ends() {
     let granted = now();
     server.crash();
     let mut first = Waiter::asks(&server, "LOCK.ACQUIRE k bob 1000 BLOCK 0");
+    // With I/O threads, a request can overtake one that was sent earlier on another connection.
+    let mut client = server.client();
+    eventually("Bob's request has arrived", || {
+        (client.info("redislock_waiters") == "1" || client.exists("k")).then_some(())
+    });
     let mut second = Waiter::asks(&server, "LOCK.ACQUIRE k carol 1000 BLOCK 0");
     let token = first.token();
     assert!(granted.elapsed() >= ttl, "the lost lease had not expired");

@@ -108,8 +108,8 @@ impl Keeper {
         keys.into_iter().map(|key| client.turn(&[key.clone(), owner.as_str().into()])).collect()
     }
 
-    /// Releases the lock, or removes the owner from the wait queue. Uses a new connection, because
-    /// a waiting LOCK.ACQUIRE may block the current connection. Repeats LOCK.RELEASE until the
+    /// Releases the lock, or removes the owner from the wait queue. Uses the shared connection,
+    /// because a waiting LOCK.ACQUIRE may block its own. Repeats LOCK.RELEASE until the
     /// server replies or the lease has expired.
     pub(super) async fn cancel(&mut self) {
         if self.lock.owner.is_none() {
@@ -126,6 +126,7 @@ impl Keeper {
                 _ => self.lock.cancel_command(&self.owner),
             };
             let mut link = Link::new(&self.lock.client, &self.lock.keys[0]);
+            link.share();
             match link.call::<bool>(&release, self.timeout()).await {
                 // LOCK.RELEASE also unblocks a waiting LOCK.ACQUIRE, so the connection of
                 // LOCK.ACQUIRE can be reused.

@@ -60,9 +60,13 @@ async fn stops_after(command: &str) {
     let mut client = server.client();
     let ttl = TTL * 10;
     let lock = seat(server.port()).ttl(ttl);
-    let work =
-        tokio::spawn(async move { lock.run(async |_| pending::<Result<(), Error>>().await).await });
-    eventually("the lock is held", || client.exists(KEY).then_some(()));
+    let (begin, begun) = tokio::sync::oneshot::channel();
+    let work = tokio::spawn(lock.run(async |_| {
+        begin.send(()).expect("the test waits");
+        pending::<Result<(), Error>>().await
+    }));
+    // Before the work begins, the client would acquire a broken lock again.
+    begun.await.expect("a free lock");
     let start = now();
     client.say(command);
     let result = work.await.expect("no panic");
@@ -150,7 +154,9 @@ mod scenario {
         for number in 0..count {
             let lock = clients[number % clients.len()].lock(KEY).ttl(Duration::from_secs(3_600));
             let max_us = 1 << random.u32(4..17);
-            let patience = Duration::from_micros(random.u64(..max_us));
+            // On a busy machine, only patient callers get the lock.
+            let patience =
+                if number % 100 == 0 { WAIT } else { Duration::from_micros(random.u64(..max_us)) };
             callers.spawn(async move {
                 let acquired = tokio::time::timeout(patience, lock.acquire()).await;
                 acquired.map(|guard| guard.expect("a running server")).is_ok()
@@ -164,7 +170,7 @@ mod scenario {
             acquired += usize::from(caller.expect("no panic"));
         }
         println!("{} of {count} callers gave up", count - acquired);
-        assert!((1..count).contains(&acquired));
+        assert!((count.div_ceil(100)..count).contains(&acquired));
         let mut client = server.client();
         // The ttl is one hour, so a lock that a cancelled caller left behind would not expire
         // during the test.
