@@ -5,15 +5,16 @@ use crate::support::{Server, Transcript, catch_up, check, check_with, eventually
 
 const YES: &str = "redislock.replicate-queue yes";
 
-/// Alice holds `k`. Bob, Carol, Dave and Eve wait for `k`, in this order.
+/// Alice holds `k`. Bob, Carol, Dave and Eve wait for `k`, in this order. Eve joins last, because
+/// the server can propagate a departure after its reply, but always before the next join.
 const WAITERS: &str = "
     LOCK.ACQUIRE k alice 600000                                 -> t1
     LOCK.ACQUIRE k bob 60000 QUEUE 600000                       -> nil
     carol: LOCK.ACQUIRE k carol 60000 BLOCK 0                   -> waits
-    LOCK.MACQUIRE 2 k free dave 60000 QUEUE 600000              -> nil
     LOCK.ACQUIRE k gone 60000 QUEUE 600000                      -> nil
-    LOCK.ACQUIRE k eve 60000 SHARED QUEUE 600000 NOTIFY grants  -> nil
+    LOCK.MACQUIRE 2 k free dave 60000 QUEUE 600000              -> nil
     LOCK.RELEASE k gone                                         -> 0
+    LOCK.ACQUIRE k eve 60000 SHARED QUEUE 600000 NOTIFY grants  -> nil
     ";
 
 /// The waiters repeat their requests in a different order, but are granted the lock in the original
