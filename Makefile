@@ -80,7 +80,8 @@ DROPINS := $(foreach unit,redis-server valkey-server,$(PREFIX)/lib/systemd/syste
 # own redis.conf.
 settings = sed -n '/^. --- The module/,/^. --- /p' redis.conf | sed -e '1d;$$d' -e 's|^loadmodule .*|\# loadmodule $(1)/libredis_lock.so|'
 
-install: install-module $(if $(wildcard $(PROGRAM)),install-program) ## Install both in PREFIX (default /usr/local)
+install: install-module ## Install both in PREFIX (default /usr/local)
+	@[ ! -e $(PROGRAM) ] || $(MAKE) -s install-program
 
 install-program: ## Install only the program, with its man pages and completions
 	@if [ ! -e $(PROGRAM) ]; then
