@@ -47,7 +47,7 @@ cli: ## Open redis-cli on the server that `make run` started
 
 demo: module ## Hand out coupons and transfer money, with and without locks
 	@cargo build --locked --example coupons --example transfers
-	.ci/with-server $(MODULE) bash -c 'target/debug/examples/coupons $$PORT
+	scripts/with-server $(MODULE) bash -c 'target/debug/examples/coupons $$PORT
 	  echo
 	  target/debug/examples/transfers $$PORT'
 
@@ -56,15 +56,15 @@ failover-demo: module ## Kill a master under load, and watch the failover (PORT 
 	target/debug/examples/failover $(MODULE) $(filter-out 6379,$(PORT))
 
 test: setup ## Run the tests (5 minutes)
-	@.ci/test
+	@scripts/test
 
 build: module $(if $(TARGET),,program) ## Build the module and the program
 
 module: setup ## Build only the module: target/release/libredis_lock.so
-	@.ci/build
+	@scripts/build
 
 program: ## Build only the program: target/program/redis-lock
-	@command -v cargo >/dev/null && command -v cc >/dev/null || .ci/setup
+	@command -v cargo >/dev/null && command -v cc >/dev/null || scripts/setup
 	cargo build --locked --profile program -p redis-lock-cli
 
 # PREFIX is the installation folder. For staged installs, DESTDIR is put in front of each installed path.
@@ -126,7 +126,7 @@ uninstall: ## Remove the files that `make install` installed
 ##@ Work on redis-lock
 
 setup: ## Install missing tools and a server (Debian, Ubuntu)
-	@.ci/setup
+	@scripts/setup
 
 verify: lint test ## Check format, lints, docs and tests; changes no file
 
@@ -142,13 +142,13 @@ fix: ## Format the code and apply the fixes that clippy suggests
 test-all: test test-servers test-clients test-program test-model test-faults test-monitoring test-packaging ## Run all tests except test-dist
 
 test-clients: module ## Test the client packages and the examples (CLIENT=go)
-	@.ci/clients $(MODULE) $(CLIENT)
+	@scripts/clients $(MODULE) $(CLIENT)
 
 test-program: module ## Test the program redis-lock with real processes (2 minutes)
-	@.ci/program
+	@scripts/program
 
 test-servers: setup servers ## Run the server tests on every server in target/servers
-	@.ci/test target/servers/*
+	@scripts/test target/servers/*
 
 test-model: setup ## Search long sequences of failovers for locks with two holders (2 minutes)
 	@cargo test --locked -p redis-lock-core --test failover -- --ignored
@@ -160,18 +160,18 @@ test-faults: setup ## Kill, pause and disconnect servers under load (CAMPAIGN= S
 	@cargo test --locked --test faults -- --nocapture --test-threads=16 $(CAMPAIGN)
 
 test-valgrind: ## Search for memory errors with valgrind (10 minutes; TESTS="guard:: waiting::")
-	@.ci/setup valgrind
-	.ci/valgrind $(or $(TESTS),guard:: waiting::pipelines waiting::session commands::bad durability::rdb)
+	@scripts/setup valgrind
+	scripts/valgrind $(or $(TESTS),guard:: waiting::pipelines waiting::session commands::bad durability::rdb)
 
 test-monitoring: setup ## Test the dashboard and the alerts with Prometheus (Debian)
-	@.ci/download monitoring
+	@scripts/download monitoring
 	cargo test --locked --test monitoring
 
 test-packaging: ## Lint the scripts, the Dockerfile and the workflows
-	@.ci/packaging
+	@scripts/packaging
 
 servers: ## Download more versions of Redis and Valkey into target/servers (Debian)
-	@.ci/download servers
+	@scripts/download servers
 
 # The benchmarks print Markdown tables for benches/RESULTS.md.
 BENCH := cargo run --locked -q -p redis-lock-bench --bin
@@ -201,7 +201,7 @@ bench-counter: module ## Compare the web service in examples/go-http with redsyn
 	$(BENCH) counter -- $(ARGS) "$$REDIS_SERVER"
 
 bench-instructions: module ## Count the instructions of each command with valgrind (5 minutes)
-	@.ci/setup valgrind
+	@scripts/setup valgrind
 	$(BENCH) instructions -- $(ARGS) "$$REDIS_SERVER"
 
 deb: build ## Build the Debian packages of the module and the program in target/debian
@@ -211,7 +211,7 @@ dist: setup ## Build the files of a release in target/dist (20 minutes; Debian o
 	@packaging/dist
 
 test-dist: ## Run each file of target/dist on a server of its kind (as root)
-	@.ci/test-dist
+	@scripts/test-dist
 
 release: ## Set the version, commit, tag and push (VERSION=1.2.3)
 	@packaging/release "$(VERSION)"

@@ -92,7 +92,7 @@ func TestTheReleasedModule(t *testing.T) {
 	module, err := filepath.Abs("../../target/released/libredis_lock.so")
 	check(t, err)
 	if _, err := os.Stat(module); err != nil {
-		t.Skip("run .ci/released first")
+		t.Skip("run scripts/released first")
 	}
 	useEverything(t, startProcess(t, "--save", "", "--loadmodule", module))
 }

@@ -45,7 +45,7 @@
   </build>
 
   <profiles>
-    <!-- Only for .ci/client-java, which also tests the Redisson code of docs/MOVING.md. -->
+    <!-- Only for examples/java-jedis/run-tests, which also tests the Redisson code of docs/MOVING.md. -->
     <profile>
       <id>checks</id>
       <dependencies>

@@ -52,7 +52,17 @@ fn every_link_leads_to_a_file_and_a_heading() {
 #[test]
 fn files_and_make_targets_that_the_pages_name_exist() {
     let makefile = fs::read_to_string(Path::new(ROOT).join("Makefile")).expect("text");
-    let folders = ["tests/", "src/", "core/", "docs/", "packaging/", "examples/", "clients/"];
+    let folders = [
+        "tests/",
+        "src/",
+        "core/",
+        "docs/",
+        "packaging/",
+        "examples/",
+        "clients/",
+        "scripts/",
+        ".ci/",
+    ];
     let mut missing = Vec::new();
     for page in pages() {
         for code in prose(&page.text).flat_map(|line| line.split('`').skip(1).step_by(2)) {

@@ -1,7 +1,7 @@
 //! What a released version has stored or offered keeps working.
 //!
 //! The folder `1` contains files that the first released version has written. No test changes
-//! them, because they must stay exactly as users have them. `.ci/released` builds the module of the
+//! them, because they must stay exactly as users have them. `scripts/released` builds the module of the
 //! released version from the git history, for tests in which both versions run side by side.
 
 mod answers;

@@ -10,12 +10,12 @@ use std::time::Duration;
 const SETTING: &str = "redislock.replicate-queue yes";
 
 /// Returns the path of the released module: the environment variable `RELEASED_MODULE`, or the file
-/// that `.ci/released` has built.
+/// that `scripts/released` has built.
 fn module() -> PathBuf {
     let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released/libredis_lock.so");
     let path = std::env::var_os("RELEASED_MODULE").map_or(built, PathBuf::from);
     let path = std::path::absolute(path).expect("a path");
-    assert!(path.exists(), "{} is missing. Build it first:  .ci/released", path.display());
+    assert!(path.exists(), "{} is missing. Build it first:  scripts/released", path.display());
     path
 }
 

@@ -85,7 +85,7 @@ suite('connections', {
     await Promise.all([waiter, aborted(hold.signal)]);
   },
 
-  // .ci/released builds that module.
+  // scripts/released builds that module.
   ...(existsSync(RELEASED) && {
     async 'the released module'(scene) {
       const server = await scene.bareServer(`loadmodule ${RELEASED}`);

@@ -98,7 +98,7 @@ async def test_tls(flavour: Flavour, start: Start, run: Run, tmp_path: Path) -> 
     await until("the signal frees the lock", lambda: server.call("DBSIZE") == 0)
 
 
-@pytest.mark.skipif(not RELEASED.exists(), reason=".ci/released builds the module")
+@pytest.mark.skipif(not RELEASED.exists(), reason="scripts/released builds the module")
 @pytest.mark.parametrize("wait", [0, None])
 async def test_released_module(start: Start, wait: float | None) -> None:
     server = start(f"loadmodule {RELEASED}", module=False)

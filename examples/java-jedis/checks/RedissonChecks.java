@@ -5,7 +5,7 @@ import org.redisson.Redisson;
 import org.redisson.client.RedisException;
 import org.redisson.config.Config;
 
-/** Tests the record Locks, which .ci/client-java copies from docs/MOVING.md. Run it with java -ea. */
+/** Tests the record Locks, which examples/java-jedis/run-tests copies from docs/MOVING.md. Run it with java -ea. */
 final class RedissonChecks {
   public static void main(String[] args) throws Exception {
     try (var server = new Server()) {

@@ -1,4 +1,4 @@
-// Calls the function `book`, which the script .ci/client-go copies from README.md.
+// Calls the function `book`, which the script clients/go/run-tests copies from README.md.
 package main
 
 import (
