@@ -37,8 +37,7 @@ mod tests {
         for (key, slot) in [("123456789", 12_739), ("foo", 12_182), ("{foo}bar", 12_182), ("", 0)] {
             assert_eq!(slot_of(key.as_bytes()), slot, "{key}");
         }
-        assert_eq!(slot_of(b"foo{}{bar}"), slot_of(b"foo{}{bar}"));
-        assert_ne!(slot_of(b"foo{}{bar}"), slot_of(b"bar"), "an empty part does not count");
+        assert_eq!(slot_of(b"foo{}{bar}"), 8_363, "after an empty tag, the whole key counts");
         assert_eq!(slot_of(b"foo{{bar}}zap"), slot_of(b"{bar"));
     }
 }
