@@ -22,6 +22,7 @@ pub const COMMAND: Command = Command {
     categories: c"write slow blocking",
     tips: c"nondeterministic_output",
     summary: c"Acquires a lock. Returns its fencing token, or nil if it was not granted.",
+    since: c"0.1.0",
     complexity: c"O(log N) where N is the number of locks and waiters",
     args: &[KEY, OWNER, TTL, WAIT, SESSION, MODE, COOLDOWN, RAISE],
 };

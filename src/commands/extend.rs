@@ -22,6 +22,7 @@ pub const COMMAND: Command = Command {
     summary:
         c"Extends a lease. Returns 1, or 0 if the owner does not hold the lock. RAISE also raises \
                the token, and returns the new one or nil.",
+    since: c"0.1.0",
     complexity: c"O(log N) where N is the number of locks",
     args: &[
         KEY,

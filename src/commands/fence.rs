@@ -17,6 +17,7 @@ pub const COMMAND: Command = Command {
     tips: c"nondeterministic_output",
     summary:
         c"Returns 1 if a token is live, else 0. Without a token it returns the lowest live one.",
+    since: c"0.1.0",
     complexity: c"O(1)",
     args: &[KEY, Arg::new(c"token", ArgKind::Integer).optional()],
 };

@@ -24,6 +24,7 @@ pub const COMMAND: Command = Command {
     categories: c"write slow",
     tips: c"nondeterministic_output",
     summary: c"Runs a command if a token is live. Returns its reply, else the error STALE.",
+    since: c"0.1.0",
     complexity: c"That of the command",
     args: &[
         KEY,

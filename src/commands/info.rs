@@ -17,6 +17,7 @@ pub const COMMAND: Command = Command {
     categories: c"read slow",
     tips: c"nondeterministic_output",
     summary: c"Returns who holds a lock and who waits for it.",
+    since: c"0.1.0",
     complexity: c"O(N) where N is the number of holders, with OWNER also of waiters",
     args: &[KEY, Arg::option(c"OWNER", c"owner", ArgKind::String), COUNT],
 };

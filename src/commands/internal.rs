@@ -23,6 +23,7 @@ pub const GRANT: Command = Command {
     categories: c"write slow dangerous",
     tips: c"",
     summary: c"Internal. Adds or changes a hold.",
+    since: c"0.1.0",
     complexity: COMPLEXITY,
     args: &[KEY, Arg::new(c"record", ArgKind::String)],
 };
@@ -35,6 +36,7 @@ pub const END: Command = Command {
     categories: c"write slow dangerous",
     tips: c"",
     summary: c"Internal. Ends a hold.",
+    since: c"0.1.0",
     complexity: COMPLEXITY,
     args: &[KEY, Arg::new(c"token", ArgKind::Integer)],
 };
@@ -47,6 +49,7 @@ pub const QUEUE: Command = Command {
     categories: c"write slow dangerous",
     tips: c"",
     summary: c"Internal. Adds an owner to wait queues, or removes it.",
+    since: c"0.1.0",
     complexity: COMPLEXITY,
     args: &[KEY, Arg::new(c"record", ArgKind::String)],
 };
@@ -123,6 +126,7 @@ pub const PANIC: Command = Command {
     categories: c"fast dangerous",
     tips: c"",
     summary: c"For tests. Makes the engine panic at the next grant, hand-over or expiry.",
+    since: c"0.1.0",
     complexity: c"O(1)",
     args: &[Arg::new(c"place", ArgKind::String)],
 };

@@ -19,6 +19,7 @@ pub const COMMAND: Command = Command {
     tips: c"nondeterministic_output request_policy:special response_policy:special",
     summary: c"Returns a cursor and some locks of all databases. Begin with cursor 0, and go on until it \
                is 0 again.",
+    since: c"0.1.0",
     complexity: c"O(COUNT) for each call",
     args: &[
         Arg::new(c"cursor", ArgKind::Integer),

@@ -16,6 +16,7 @@ pub const COMMAND: Command = Command {
     categories: c"write fast dangerous",
     tips: c"",
     summary: c"Internal. Changes nothing. Tests whether a client could write now.",
+    since: c"0.1.0",
     complexity: c"O(1)",
     args: &[KEYS],
 };

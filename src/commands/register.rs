@@ -15,6 +15,7 @@ const HELP: Command = Command {
     categories: c"fast",
     tips: c"",
     summary: c"Returns this text.",
+    since: c"0.1.0",
     complexity: c"O(1)",
     args: &[],
 };

@@ -18,6 +18,7 @@ pub const COMMAND: Command = Command {
     categories: c"write fast",
     tips: c"",
     summary: c"Releases a lock, or leaves its wait queue. Returns 1 if the owner held the lock.",
+    since: c"0.1.0",
     complexity: c"O(log N) where N is the number of waiters",
     args: &[KEY, OWNER, TOKEN, CANCEL],
 };

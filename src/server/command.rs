@@ -24,6 +24,8 @@ pub struct Command {
     pub tips: &'static CStr,
     /// A short description for COMMAND DOCS.
     pub summary: &'static CStr,
+    /// The version that added the command.
+    pub since: &'static CStr,
     pub complexity: &'static CStr,
     pub args: &'static [Arg],
 }
@@ -234,7 +236,7 @@ impl Command {
             version: &version,
             summary: self.summary.as_ptr(),
             complexity: self.complexity.as_ptr(),
-            since: concat!(env!("CARGO_PKG_VERSION"), "\0").as_ptr().cast(),
+            since: self.since.as_ptr(),
             history: std::ptr::null_mut(),
             tips: if self.tips.is_empty() { std::ptr::null() } else { self.tips.as_ptr() },
             arity: self.arity,
