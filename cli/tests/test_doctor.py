@@ -81,7 +81,7 @@ def test_a_missing_module_and_another_version(site: Site) -> None:
     bare, _ = site.add_replica(module=False), site.add_replica()
     found = faults(site)
     assert found["FAIL module"]["server"] == f"127.0.0.1:{bare.port}"
-    assert "has 9.0.0" in found["WARN module"]["text"]
+    assert "has 0.1.0" in found["WARN module"]["text"]
     bare.freeze()
     assert "FAIL connection" in faults(site)
 

@@ -6,7 +6,7 @@ mod acquire;
 mod breaks;
 mod config;
 mod contexts;
-mod documented;
+pub mod documented;
 mod errors;
 mod events;
 mod extend;
