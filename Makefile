@@ -139,7 +139,7 @@ fix: ## Format the code and apply the fixes that clippy suggests
 	@cargo fmt --all
 	cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets
 
-test-all: test test-servers test-clients test-program test-model test-faults test-monitoring test-packaging ## Run all tests except test-dist
+test-all: test test-servers test-upgrade test-clients test-program test-model test-faults test-monitoring test-packaging ## Run all tests except test-dist
 
 test-clients: module ## Test the client packages and the examples (CLIENT=go)
 	@scripts/clients $(MODULE) $(CLIENT)
@@ -149,6 +149,15 @@ test-program: module ## Test the program redis-lock with real processes (2 minut
 
 test-servers: setup servers ## Run the server tests on every server in target/servers
 	@scripts/test target/servers/*
+
+# The pattern leaves out the server for musl, which cannot load the released modules.
+test-upgrade: setup ## Test the rolling upgrade from each release, also on target/servers (needs the git history)
+	@scripts/released
+	shopt -s nullglob
+	for server in "$$REDIS_SERVER" "$$PWD"/target/servers/*[0-9]; do
+	  echo "$$server"
+	  REDIS_SERVER=$$server cargo test -q --locked -p redis-lock --test server -- --ignored released::upgrade
+	done
 
 test-model: setup ## Search long sequences of failovers for locks with two holders (2 minutes)
 	@cargo test --locked -p redis-lock-core --test failover -- --ignored

@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the tests build the released module from the history
+          fetch-depth: 0 # make test-upgrade builds the released modules from the history
       - uses: actions/setup-node@v5
         with:
           node-version: 20

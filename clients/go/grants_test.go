@@ -89,7 +89,7 @@ func TestAUserMayNotSubscribe(t *testing.T) {
 // The released module knows NOTIFY only together with QUEUE.
 func TestTheReleasedModule(t *testing.T) {
 	t.Parallel()
-	module, err := filepath.Abs("../../target/released/libredis_lock.so")
+	module, err := filepath.Abs("../../target/released/5f66fe7/libredis_lock.so")
 	check(t, err)
 	if _, err := os.Stat(module); err != nil {
 		t.Skip("run scripts/released first")

@@ -1,4 +1,4 @@
-//! Programs written for the released version keep working: each command, option, setting, field,
+//! Programs written for a released version keep working: each command, option, setting, field,
 //! event and error of that version still exists, and its replies have the same form.
 //!
 //! `answers.txt` contains requests, and below each request the lines that the reply must have. The
@@ -22,13 +22,16 @@
 //! of maps or a set, `*` stands for the position. `number` and `text` stand for any value of their
 //! type, and of an error only the first word counts.
 //!
-//! The file contains only what programs can rely on. It has no replies that were wrong in the
-//! released version.
+//! The file contains only what programs can rely on, on every server. It has no replies that were
+//! wrong in the released version. The file of a later release has what that release has added.
 
-use super::read_text;
 use crate::support::resp::Wire;
-use crate::support::{Client, Server, blocked_clients, cluster, eventually};
+use crate::support::{Client, Release, Server, blocked_clients, cluster, eventually, replica_of};
 use std::collections::BTreeMap;
+
+for_each_release! {
+    each_request_of_a_released_program_gets_the_same_kind_of_reply,
+}
 
 /// A value in a reply.
 struct Line {
@@ -59,6 +62,7 @@ impl Line {
 
 struct Replay {
     server: Server,
+    _replicas: Vec<Server>,
     watcher: Client,
     connections: BTreeMap<String, Wire>,
     token: String,
@@ -66,14 +70,18 @@ struct Replay {
 
 impl Replay {
     /// Starts a server with the settings in a heading, which are separated by semicolons. The
-    /// heading `cluster` starts a cluster with a single server.
+    /// heading `cluster` starts a cluster with a single server, and `confirmed` starts a master
+    /// with confirmed grants and two replicas.
     fn new(heading: &str) -> Self {
-        let server = match heading.trim() {
-            "cluster" => cluster::alone().0,
-            settings => Server::with(&settings.split(';').map(str::trim).collect::<Vec<_>>()),
+        let (server, _replicas) = match heading.trim() {
+            "cluster" => (cluster::alone().0, Vec::new()),
+            "confirmed" => confirmed(),
+            settings => {
+                (Server::with(&settings.split(';').map(str::trim).collect::<Vec<_>>()), Vec::new())
+            }
         };
         let watcher = server.client();
-        Self { server, watcher, connections: BTreeMap::new(), token: String::new() }
+        Self { server, _replicas, watcher, connections: BTreeMap::new(), token: String::new() }
     }
 
     /// Sends a request, and returns the lines of the reply.
@@ -109,6 +117,23 @@ impl Replay {
         }
         lines
     }
+}
+
+/// Starts a master with confirmed grants and its two replicas, and waits until it grants locks.
+fn confirmed() -> (Server, Vec<Server>) {
+    let settings = ["appendonly yes", "redislock.confirm-grants yes", "redislock.max-ttl-ms 60000"];
+    let master = Server::with(&settings);
+    let replicas = vec![replica_of(&master, &settings), replica_of(&master, &settings)];
+    let mut client = master.client();
+    eventually("the replicas are online", || {
+        (client.text("INFO replication").matches("state=online").count() == 2).then_some(())
+    });
+    // This ends the wait that follows the first start.
+    client.say("CONFIG SET redislock.confirm-grants no");
+    client.say("CONFIG SET redislock.confirm-grants yes");
+    eventually("a grant", || client.try_call(&["LOCK.ACQUIRE", "first", "alice", "60000"]).ok());
+    eventually("a verdict", || (client.info("redislock_one_holder") == "ok").then_some(()));
+    (master, replicas)
 }
 
 /// Reads the rest of a reply that begins with `head`.
@@ -154,7 +179,8 @@ fn read(wire: &mut Wire, head: &[u8], path: &str, is_own: bool, lines: &mut Vec<
             let fields = text.lines().filter_map(|line| line.split_once(':'));
             let fields = fields.filter(|(name, _)| name.starts_with("redislock_"));
             for (position, (name, value)) in fields.enumerate() {
-                add(&format!("{} {name}", position + 1), value.to_owned(), "number");
+                let kind = if value.parse::<u64>().is_ok() { "number" } else { "text" };
+                add(&format!("{} {name}", position + 1), value.to_owned(), kind);
             }
         }
         _ => add(path, format!("{rest:?}"), "text"),
@@ -184,9 +210,8 @@ fn replay<'a>(text: &'a str, mut see: impl FnMut(&'a str, &[&'a str], &[Line])) 
     }
 }
 
-#[test]
-fn each_request_of_a_released_program_gets_the_same_kind_of_reply() {
-    let text = read_text("answers.txt");
+fn each_request_of_a_released_program_gets_the_same_kind_of_reply(release: Release) {
+    let text = release.read_text("answers.txt");
     let mut failures = Vec::new();
     replay(&text, |request, expected, seen| {
         let is_seen = |line: &&&str| {
@@ -202,8 +227,8 @@ fn each_request_of_a_released_program_gets_the_same_kind_of_reply() {
 }
 
 /// Returns the requests of `answers.txt` with the replies of the module under test.
-pub fn record() -> String {
-    let text = read_text("answers.txt");
+pub fn record(release: Release) -> String {
+    let text = release.read_text("answers.txt");
     let mut recorded = String::new();
     replay(&text, |request, _, seen| {
         let lines = seen.iter().map(|line| format!("    {}\n", line.recorded()));

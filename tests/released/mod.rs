@@ -1,28 +1,30 @@
 //! What a released version has stored or offered keeps working.
 //!
-//! The folder `1` contains files that the first released version has written. No test changes
-//! them, because they must stay exactly as users have them. `scripts/released` builds the module of the
-//! released version from the git history, for tests in which both versions run side by side.
+//! The folders `1` and `2` contain files that the first and the second release have written. No
+//! test changes them, because they must stay exactly as users have them. Only the tests in
+//! `upgrade` run a released module.
+
+/// Turns functions that take a `Release` into one test for each release.
+macro_rules! for_each_release {
+    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
+        mod $name {
+            #[test]
+            $(#[$attribute])*
+            fn release_1() {
+                super::$name(super::Release::FIRST);
+            }
+
+            #[test]
+            $(#[$attribute])*
+            fn release_2() {
+                super::$name(super::Release::SECOND);
+            }
+        }
+    )+};
+}
 
 mod answers;
 mod kinds;
 mod stored;
 mod stream;
 mod upgrade;
-
-use std::fs;
-use std::path::{Path, PathBuf};
-
-/// Returns the path of a file from the released version.
-fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/1").join(name)
-}
-
-fn read(name: &str) -> Vec<u8> {
-    let path = path(name);
-    fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-fn read_text(name: &str) -> String {
-    String::from_utf8(read(name)).expect("UTF-8")
-}

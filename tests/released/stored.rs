@@ -1,14 +1,21 @@
-//! Each version opens the files of the released version, and finds all locks and waiters in them.
+//! Each version opens the files of a released version, and finds all locks and waiters in them.
 
 use super::kinds::{describe, fill};
-use super::{path, read, read_text};
 use crate::durability::aof_file::rewrite;
 use crate::support::info::{field, integer, list};
 use crate::support::resp::{Wire, command, length};
-use crate::support::{Client, Server, compile, eventually};
+use crate::support::{Client, Release, Server, compile, eventually, replica_of};
 use redis::Value;
 use std::fs;
 use std::path::Path;
+
+for_each_release! {
+    an_rdb_file_opens_whole,
+    an_aof_with_a_preamble_and_later_commands_opens_whole,
+    an_aof_without_a_preamble_opens_whole,
+    records_with_unknown_fields_at_their_end_open_whole,
+    dumps_open_whole,
+}
 
 const AOF: &str = "appendonly yes";
 
@@ -33,9 +40,9 @@ fn open(settings: &[&str], put: impl FnOnce(&Path)) -> Server {
 
 /// Checks that a server has all stored locks and waiters, and that the waiters get the lock in
 /// their order.
-pub fn assert_whole(server: &mut Server) {
+pub fn assert_whole(release: Release, server: &mut Server) {
     let mut client = server.client();
-    let locks = read_text("locks.txt");
+    let locks = release.read_text("locks.txt");
     assert_eq!(describe(&mut client), locks);
     let mut listener = Wire::connect(server.port());
     listener.send(b"SUBSCRIBE grants\r\n").expect("the server listens");
@@ -78,36 +85,33 @@ fn next_owner(client: &mut Client) -> Option<Vec<u8>> {
     })
 }
 
-#[test]
-fn an_rdb_file_opens_whole() {
-    let put = |directory: &Path| copy(&path("rdb"), directory);
+fn an_rdb_file_opens_whole(release: Release) {
+    let put = |directory: &Path| copy(&release.path("rdb"), directory);
     let mut server = open(&["redislock.quarantine yes"], put);
     // The file `redislock.complete` says that the server was shut down cleanly.
     assert_eq!(server.client().info("redislock_quarantine_left_ms"), "0");
     let last: u64 = server.client().info("redislock_last_token").parse().expect("a token");
-    assert_eq!(read_text("rdb/redislock.complete").trim(), last.to_string());
-    assert_whole(&mut server);
+    assert_eq!(release.read_text("rdb/redislock.complete").trim(), last.to_string());
+    assert_whole(release, &mut server);
 }
 
-#[test]
-fn an_aof_with_a_preamble_and_later_commands_opens_whole() {
-    let put = |directory: &Path| copy(&path("aof-preamble"), &directory.join("appendonlydir"));
-    assert_whole(&mut open(&[AOF], put));
+fn an_aof_with_a_preamble_and_later_commands_opens_whole(release: Release) {
+    let put =
+        |directory: &Path| copy(&release.path("aof-preamble"), &directory.join("appendonlydir"));
+    assert_whole(release, &mut open(&[AOF], put));
 }
 
-#[test]
-fn an_aof_without_a_preamble_opens_whole() {
-    let put = |directory: &Path| copy(&path("aof-plain"), &directory.join("appendonlydir"));
-    assert_whole(&mut open(&[AOF], put));
+fn an_aof_without_a_preamble_opens_whole(release: Release) {
+    let put = |directory: &Path| copy(&release.path("aof-plain"), &directory.join("appendonlydir"));
+    assert_whole(release, &mut open(&[AOF], put));
 }
 
 /// A newer version may add fields at the end of a record. Zeros are valid values for the fields of
 /// every version in between.
-#[test]
-fn records_with_unknown_fields_at_their_end_open_whole() {
+fn records_with_unknown_fields_at_their_end_open_whole(release: Release) {
     let mut records = 0;
     let mut extended = Vec::new();
-    for mut words in commands(&read("aof-plain/appendonly.aof.3.base.aof")) {
+    for mut words in commands(&release.read("aof-plain/appendonly.aof.3.base.aof")) {
         if words[0].starts_with(b"LOCK._") {
             words[2].extend([0; 32]);
             records += 1;
@@ -117,10 +121,10 @@ fn records_with_unknown_fields_at_their_end_open_whole() {
     assert!(records > 50, "{records}");
     let put = |directory: &Path| {
         let folder = directory.join("appendonlydir");
-        copy(&path("aof-plain"), &folder);
+        copy(&release.path("aof-plain"), &folder);
         fs::write(folder.join("appendonly.aof.3.base.aof"), &extended).expect("our own copy");
     };
-    assert_whole(&mut open(&[AOF], put));
+    assert_whole(release, &mut open(&[AOF], put));
 }
 
 /// Returns the commands in an AOF.
@@ -142,25 +146,24 @@ fn encoded(words: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// DUMP payloads contain the holders of a lock, but not its waiters.
-#[test]
-fn dumps_open_whole() {
+fn dumps_open_whole(release: Release) {
     let mut server = Server::start();
     let mut client = server.client();
-    for words in commands(&read("dumps")) {
+    for words in commands(&release.read("dumps")) {
         client.call(&words);
     }
-    let locks = read_text("locks.txt");
+    let locks = release.read_text("locks.txt");
     let held: Vec<&str> = locks.lines().filter(|line| !line.contains("waits: ")).collect();
     assert_eq!(describe(&mut client).trim_end(), held.join("\n"));
     server.assert_healthy();
 }
 
-/// Writes files like those in the folder `1` to `target/released/files`. After a release that has
-/// changed a stored format, add its files in a folder of their own. This command wrote the folder
-/// `1`:
+/// Writes files like those in the folder `2` to `target/released/files`. After a release, add its
+/// files in a folder of their own. For `answers.txt`, first write the requests, and afterwards
+/// remove the lines that differ between servers. This command wrote the folder `2`, on Redis 7.0:
 ///
 /// ```text
-/// MODULE=target/released/libredis_lock.so cargo test --test server -- --ignored write_the_files
+/// MODULE=target/released/dd86a03/libredis_lock.so cargo test --test server -- --ignored write_the
 /// ```
 #[test]
 #[ignore = "writes files for the folder of a new version"]
@@ -188,6 +191,7 @@ fn write_the_files_of_a_new_version() {
 
     let _connections = fill(&server, rewrite);
     let mut client = server.client();
+    add_to_the_stream(&server, &mut client);
     let aof = server.directory().join("appendonlydir");
     copy(&aof, &to.join("aof-preamble"));
     client.say("CONFIG SET aof-use-rdb-preamble no");
@@ -202,7 +206,7 @@ fn write_the_files_of_a_new_version() {
 
     fs::write(to.join("locks.txt"), describe(&mut client)).expect("a file");
     fs::write(to.join("dumps"), dumps(&mut client)).expect("a file");
-    fs::write(to.join("answers.txt"), super::answers::record()).expect("a file");
+    fs::write(to.join("answers.txt"), super::answers::record(Release::SECOND)).expect("a file");
     // Only a server with quarantine writes the file `redislock.complete`.
     client.say("CONFIG SET redislock.quarantine yes");
     let _ = client.try_call(&["SHUTDOWN", "SAVE"]);
@@ -210,6 +214,19 @@ fn write_the_files_of_a_new_version() {
     for name in ["dump.rdb", "redislock.complete"] {
         fs::copy(server.directory().join(name), to.join("rdb").join(name)).expect("a copy");
     }
+}
+
+/// Makes the server propagate the commands that the first release does not have.
+fn add_to_the_stream(server: &Server, client: &mut Client) {
+    client.say("LOCK.ACQUIRE notified alice 3600000 NOTIFY losses");
+    client.say("LOCK.EXTEND notified alice 86400000 NOTIFY losses");
+    // With confirmed grants, a new replica makes the master send a command that changes nothing.
+    client.say("CONFIG SET redislock.confirm-grants yes");
+    client.say("CONFIG SET repl-ping-replica-period 3600");
+    let before = client.info("master_repl_offset");
+    let _replica = replica_of(server, &[]);
+    eventually("a command", || (client.info("master_repl_offset") != before).then_some(()));
+    client.say("CONFIG SET redislock.confirm-grants no");
 }
 
 /// Returns a RESTORE command for each lock.

@@ -1,33 +1,13 @@
-//! Servers with the released and the current module replicate from each other, so that a rolling
-//! upgrade loses nothing, and can be undone.
+//! Servers with a released and the current module replicate from each other, so that a rolling
+//! upgrade loses nothing, and can be undone. `make test-upgrade` runs these tests.
 
 use super::kinds::{describe, fill};
+use crate::commands::documented::module_version;
 use crate::support::eventually::within;
-use crate::support::{Client, Server, catch_up, eventually};
-use std::path::{Path, PathBuf};
+use crate::support::{Client, Release, Server, catch_up, eventually};
 use std::time::Duration;
 
 const SETTING: &str = "redislock.replicate-queue yes";
-
-/// Returns the path of the released module: the environment variable `RELEASED_MODULE`, or the file
-/// that `scripts/released` has built.
-fn module() -> PathBuf {
-    let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released/libredis_lock.so");
-    let path = std::env::var_os("RELEASED_MODULE").map_or(built, PathBuf::from);
-    let path = std::path::absolute(path).expect("a path");
-    assert!(path.exists(), "{} is missing. Build it first:  scripts/released", path.display());
-    path
-}
-
-/// Starts a server with the released module.
-fn released() -> Server {
-    let mut server = Server::start();
-    server.kill();
-    server.configure(&[&format!("loadmodule {}", module().display()), SETTING]);
-    let ended = server.start_without_module_or_end();
-    assert!(ended.is_none(), "{}", server.log());
-    server
-}
 
 /// Checks that both servers have the same locks and waiters.
 fn assert_same(master: &mut Client, replica: &mut Client) {
@@ -85,12 +65,26 @@ fn check(mut first: Server, mut second: Server) {
     second.assert_healthy();
 }
 
-#[test]
-fn an_upgrade_and_the_way_back_lose_nothing() {
-    check(released(), Server::with(&[SETTING]));
+for_each_release! {
+    #[ignore = "needs the git history: make test-upgrade"]
+    an_upgrade_and_the_way_back_lose_nothing,
+    #[ignore = "needs the git history: make test-upgrade"]
+    a_new_master_with_a_released_replica_loses_nothing,
+    #[ignore = "needs the git history: make test-upgrade"]
+    module_list_tells_this_build_from_a_released_one,
 }
 
-#[test]
-fn a_new_master_with_a_released_replica_loses_nothing() {
-    check(Server::with(&[SETTING]), released());
+fn an_upgrade_and_the_way_back_lose_nothing(release: Release) {
+    check(Server::with_module(release.module(), &[SETTING]), Server::with(&[SETTING]));
+}
+
+fn a_new_master_with_a_released_replica_loses_nothing(release: Release) {
+    check(Server::with(&[SETTING]), Server::with_module(release.module(), &[SETTING]));
+}
+
+/// `redis-lock doctor` compares these numbers.
+fn module_list_tells_this_build_from_a_released_one(release: Release) {
+    let released = module_version(&Server::with_module(release.module(), &[]));
+    assert_eq!(released, 100);
+    assert!(module_version(&Server::start()) > released);
 }

@@ -19,6 +19,8 @@ pub struct Server {
     port: u16,
     settings: Vec<String>,
     environment: Vec<(String, String)>,
+    /// The module, if it is not the one under test.
+    module: Option<PathBuf>,
     has_run: bool,
 }
 
@@ -88,6 +90,15 @@ impl Server {
     /// Starts a server with `settings` as additional lines of redis.conf, and `environment` as
     /// additional environment variables.
     pub fn within(settings: &[&str], environment: &[(&str, &str)]) -> Self {
+        Self::new(None, settings, environment)
+    }
+
+    /// Like [`Server::with`], but with another module, such as [`super::Release::module`].
+    pub fn with_module(module: PathBuf, settings: &[&str]) -> Self {
+        Self::new(Some(module), settings, &[])
+    }
+
+    fn new(module: Option<PathBuf>, settings: &[&str], environment: &[(&str, &str)]) -> Self {
         let own = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
         let mut server = Self {
             child: None,
@@ -95,6 +106,7 @@ impl Server {
             port: 0,
             settings: Vec::new(),
             environment: environment.iter().map(own).collect(),
+            module,
             has_run: false,
         };
         server.configure(settings);
@@ -188,7 +200,8 @@ impl Server {
             "io-threads 4".into(),
         ];
         if with_module {
-            lines.push(format!("loadmodule {}", module().display()));
+            let module = self.module.clone().unwrap_or_else(module);
+            lines.push(format!("loadmodule {}", module.display()));
         }
         if is_under_valgrind() {
             lines.push("shutdown-on-sigterm nosave now force".into());

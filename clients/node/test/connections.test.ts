@@ -7,7 +7,7 @@ import { connect, host, ignore } from './clients';
 import { proxyTo } from './proxy';
 import { aborted, eventually, LONG, ROOT, suite, times } from './scene';
 
-const RELEASED = `${ROOT}/target/released/libredis_lock.so`;
+const RELEASED = `${ROOT}/target/released/5f66fe7/libredis_lock.so`;
 
 suite('connections', {
   async 'a cluster'(scene) {

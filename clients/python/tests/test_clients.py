@@ -14,7 +14,7 @@ from support import HOST, LONG, Flavour, Run, Start, free_port, holder, token_of
 
 from redislock import Lock, LockLost, Locks
 
-RELEASED = ROOT / "target/released/libredis_lock.so"
+RELEASED = ROOT / "target/released/5f66fe7/libredis_lock.so"
 
 
 def start_with_port(start: Start, name: str, *settings: str) -> tuple[Server, int]:

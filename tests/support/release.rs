@@ -1,0 +1,43 @@
+//! The released builds of the module.
+
+use std::path::{Path, PathBuf};
+
+/// A released commit. `scripts/released` lists the same commits.
+#[derive(Clone, Copy, Debug)]
+pub struct Release {
+    commit: &'static str,
+    /// The name of its folder in `tests/released`.
+    folder: &'static str,
+}
+
+impl Release {
+    pub const FIRST: Self = Self { commit: "5f66fe7", folder: "1" };
+    /// The first release with `redislock.confirm-grants`.
+    pub const SECOND: Self = Self { commit: "dd86a03", folder: "2" };
+
+    /// Returns the path of the module. It is built from the git history, which `make test` does not
+    /// need. So a test that calls this has `#[ignore]`, and belongs in `released::upgrade`.
+    pub fn module(self) -> PathBuf {
+        let path = in_repository(&format!("target/released/{}/libredis_lock.so", self.commit));
+        assert!(path.exists(), "{} is missing. Build it first:  scripts/released", path.display());
+        path
+    }
+
+    /// Returns the path of a file that this release has written.
+    pub fn path(self, name: &str) -> PathBuf {
+        in_repository(&format!("tests/released/{}/{name}", self.folder))
+    }
+
+    pub fn read(self, name: &str) -> Vec<u8> {
+        let path = self.path(name);
+        std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    }
+
+    pub fn read_text(self, name: &str) -> String {
+        String::from_utf8(self.read(name)).expect("UTF-8")
+    }
+}
+
+fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
