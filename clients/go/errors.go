@@ -84,8 +84,12 @@ func afterWait(reason, trouble error) error {
 	return fmt.Errorf("%w; the last error was: %w", reason, trouble)
 }
 
-// isRefusal reports whether the error is a reply of the server. After any other error, the command may still run.
+// isRefusal reports whether the error is a reply of the server.
 func isRefusal(err error) bool { return errors.As(err, new(redis.Error)) }
+
+// mayHaveRun reports whether a failed command may have taken effect, or may still do so. With redislock.confirm-grants,
+// a demoted master answers UNBLOCKED to commands that it has applied, and that the new master may know.
+func mayHaveRun(err error) bool { return !isRefusal(err) || redis.HasErrorPrefix(err, "UNBLOCKED") }
 
 // Older versions of the module know NOTIFY only together with QUEUE, and answer with a syntax error.
 var notifyRefusal = regexp.MustCompile(`^(ERR syntax error: '?|(NOPERM|CROSSSLOT) .*the channel of )NOTIFY`)
@@ -102,7 +106,7 @@ func isTemporary(err error) bool {
 	code, _, _ := strings.Cut(refusal.Error(), " ")
 	switch code {
 	case "MOVED", "ASK", "LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY",
-		"QUARANTINE":
+		"QUARANTINE", "UNBLOCKED":
 		return true
 	}
 	return false

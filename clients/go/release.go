@@ -79,6 +79,6 @@ func (c *Client) insist(build func() command) reply {
 		if answer.err == nil || ctx.Err() != nil || !isTemporary(answer.err) {
 			return answer
 		}
-		repeated = repeated || !isRefusal(answer.err) // a refused request has released nothing
+		repeated = repeated || mayHaveRun(answer.err)
 	}
 }

@@ -72,7 +72,7 @@ func (r *request) send(ctx context.Context, use use, options ...any) reply {
 	}
 	args = append(args, options...)
 	answer := await(ctx, func() reply { return r.client.runNotifying(ctx, use, "ACQUIRE", r.keys, args...) })
-	r.pending = r.pending || ctx.Err() != nil || answer.err != nil && !isRefusal(answer.err)
+	r.pending = r.pending || ctx.Err() != nil || answer.err != nil && mayHaveRun(answer.err)
 	return answer
 }
 
