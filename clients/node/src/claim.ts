@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from './drivers/driver';
-import { hasCode, isRefusal } from './errors';
+import { hasCode, mayHaveRun } from './errors';
 import { sendAtExit } from './farewell';
 import type { Link } from './link';
 import type { KeyList, Settings } from './options';
@@ -80,7 +80,7 @@ export class Claim {
         if (hasCode(error, 'WRONGTYPE')) return false;
         // A program that has closed its client is about to exit, and then sends the farewell.
         if (!this.link.isTemporary(error) && !this.link.driver.isClosed()) throw error;
-        unanswered ||= !isRefusal(error);
+        unanswered ||= mayHaveRun(error);
       }
       await sleep(POLL_MS, undefined, { ref: false });
     }

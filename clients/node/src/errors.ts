@@ -29,16 +29,21 @@ export class NestedError extends LockError {
 }
 
 const TEMPORARY =
-  /^(MOVED|ASK|LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|NOREPLICAS|BUSY|QUARANTINE|WRONGTYPE) /;
+  /^(MOVED|ASK|LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|NOREPLICAS|BUSY|QUARANTINE|WRONGTYPE|UNBLOCKED) /;
 
 export function textOf(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(textOf).join(', ');
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Whether the server sent this error. After any other error, the command may or may not have run. */
+/** Whether the server sent this error. */
 export function isRefusal(error: unknown): boolean {
   return /^[A-Z]{3,} /.test(textOf(error));
+}
+
+/** With redislock.confirm-grants, a demoted master answers UNBLOCKED to commands that it has already applied. */
+export function mayHaveRun(error: unknown): boolean {
+  return !isRefusal(error) || hasCode(error, 'UNBLOCKED');
 }
 
 export function isTemporaryRefusal(error: unknown): boolean {

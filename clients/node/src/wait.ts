@@ -1,5 +1,5 @@
 import { type Claim, POLL_MS } from './claim';
-import { explain, isRefusal, LostError, TakenError } from './errors';
+import { explain, LostError, mayHaveRun, TakenError } from './errors';
 import { RELEASE_MS } from './farewell';
 import { ignore, now, within } from './time';
 
@@ -77,7 +77,7 @@ export class Wait {
       this.knownToServer ||= queue || token > 0;
       return token;
     } catch (error) {
-      claim.inDoubt ||= claim.alarm.signal.aborted || !isRefusal(error);
+      claim.inDoubt ||= claim.alarm.signal.aborted || mayHaveRun(error);
       throw error;
     }
   }
