@@ -131,7 +131,8 @@ class Claim:
         try:
             token, listening = self._ask(self._command("ACQUIRE", *words), notify=notify)
         except Exception as error:
-            self._acquire_unanswered |= not code(error)
+            # With redislock.confirm-grants, UNBLOCKED can hide a grant that the new master knows.
+            self._acquire_unanswered |= code(error) in ("", "UNBLOCKED")
             if queue and is_temporary(error, reached=self.link.reached):
                 return POLL
             self._fail(explain(error, self.label))

@@ -65,7 +65,7 @@ class Lock(redis.lock.Lock):
         try:
             granted = self.redis.execute_command("LOCK.ACQUIRE", self.name, owner, lease)
         except ResponseError as error:
-            if code(error) in ("QUARANTINE", "WRONGTYPE"):
+            if code(error) in ("NOREPLICAS", "QUARANTINE", "WRONGTYPE"):
                 return False
             if lacks_module(error):
                 raise explain(error, self.name) from error

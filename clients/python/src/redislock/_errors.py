@@ -70,4 +70,4 @@ def is_temporary(error: Exception, *, reached: bool) -> bool:
             return True
         case exceptions.ConnectionError() | exceptions.TimeoutError() | exceptions.RedisClusterException():
             return reached
-    return code(error) in {"BUSY", "NOREPLICAS", "QUARANTINE", "WRONGTYPE"}
+    return code(error) in {"BUSY", "NOREPLICAS", "QUARANTINE", "UNBLOCKED", "WRONGTYPE"}
