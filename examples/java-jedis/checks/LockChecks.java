@@ -10,6 +10,7 @@ final class LockChecks {
       aCancelledTaskLeavesTheQueue(server);
       aCancelledHolderReleasesTheLock(server);
       aWaiterSurvivesARestart(server);
+      aWaiterSurvivesADemotion(server);
       theTimerDoesNotKeepTheProgramAlive();
     }
   }
@@ -57,6 +58,20 @@ final class LockChecks {
     Server.eventually("the task waits again", () -> task.isDone() || server.waiters("restarted") == 1);
     assert !task.isDone();
     server.call("LOCK.RELEASE", "restarted", "other");
+    assert task.get(30, SECONDS).equals(1L);
+  }
+
+  // Without a replica, the server withholds the reply to the waiter. A demotion answers it with UNBLOCKED.
+  private static void aWaiterSurvivesADemotion(Server server) throws Exception {
+    var task = task("demoted");
+    startWaiting(server, "demoted", task);
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "yes");
+    server.call("LOCK.RELEASE", "demoted", "other");
+    Server.eventually("a reply is withheld",
+        () -> new String((byte[]) server.call("INFO", "clients")).contains("blocked_clients:1"));
+    server.call("REPLICAOF", "127.0.0.1", "" + server.port);
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "no");
+    server.call("REPLICAOF", "NO", "ONE");
     assert task.get(30, SECONDS).equals(1L);
   }
 

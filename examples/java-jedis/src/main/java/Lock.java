@@ -21,7 +21,7 @@ final class Lock implements AutoCloseable {
   static RedisClient server;
   private static final int POLL_MS = 20;
   private static final Set<String> TEMPORARY =
-      Set.of("LOADING", "BUSY", "READONLY", "MASTERDOWN", "NOREPLICAS", "QUARANTINE", "WRONGTYPE");
+      Set.of("LOADING", "BUSY", "READONLY", "UNBLOCKED", "MASTERDOWN", "NOREPLICAS", "QUARANTINE", "WRONGTYPE");
   private static final ScheduledExecutorService TIMER = Executors.newScheduledThreadPool(2, task -> {
     var thread = new Thread(task, "lock-timer");
     thread.setDaemon(true); // The timer must not keep the program, and its locks, alive.
