@@ -116,7 +116,9 @@ impl<'lock> Run<'lock> {
     /// Sends the request of a [`Command::Send`]. Ignores all other commands.
     fn send(&mut self, command: Command) {
         let Command::Send(index, operation) = command else { return };
-        let ttl_ms = self.lock.ttl.as_millis() as u64;
+        // Each lease covers `at_least`, because the servers may refuse the command after the work.
+        let rest = self.claim.hold.get().map_or(Some(self.lock.at_least), Hold::rest);
+        let ttl_ms = self.lock.ttl.max(rest.unwrap_or_default()).as_millis() as u64;
         let mut request = Cmd::new();
         let mut begin = |name| _ = request.arg(name).arg(&self.lock.keys[0]).arg(&self.owner);
         let nodes = Arc::clone(self.nodes);
@@ -285,7 +287,7 @@ fn timeout(lock: &Lock) -> Duration {
 
 /// Waits for the remaining replies, because dropping a future can cancel a request that has not
 /// been sent yet. Stops waiting for replies after `ttl`, because all leases have expired by that
-/// time.
+/// time, unless they cover `at_least`.
 async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration, claim: Arc<Claim>) {
     let all = async {
         while requests.iter().any(Option::is_some) {

@@ -29,3 +29,24 @@ async fn a_manager_waits_writes_and_hears_of_a_loss_on_its_one_connection() {
     assert_eq!(client.info("total_connections_received"), connections);
     assert_eq!(kind_of(lock.session().acquire().await), Some(ErrorKind::InvalidInput));
 }
+
+/// Without a replica, the server confirms no grant.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_outlasts_refused_pick_ups() {
+    let server = Server::start();
+    let mut client = server.client();
+    let redis = redis::Client::open(("127.0.0.1", server.port())).expect("an address");
+    let manager = redis.get_connection_manager().await.expect("a connection");
+    client.acquired(KEY, "other", 600_000);
+    let lock = Client::from_manager(manager).lock(KEY).ttl(TTL * 1_000).wait(WAIT);
+    let waiter = tokio::spawn(lock.acquire());
+    eventually("the queue", || (client.info("redislock_queued") == "1").then_some(()));
+    client.say("CONFIG SET redislock.confirm-grants yes");
+    client.release(KEY, "other");
+    eventually("a second pick-up", || {
+        client.info("redislock_withheld_replies").parse().ok().filter(|&count: &u64| count > 1)
+    });
+    client.say("CONFIG SET redislock.confirm-grants no");
+    let guard = waiter.await.expect("no panic").expect("a grant");
+    assert!(client.is_live(KEY, guard.token().get()));
+}

@@ -190,3 +190,24 @@ async fn at_least_keeps_the_lock_or_says_why_it_cannot() {
         server.client().say("FLUSHALL");
     }
 }
+
+/// Without a replica, the server refuses the last command, so only the shorter lease counts.
+#[tokio::test(flavor = "multi_thread")]
+async fn at_least_does_not_depend_on_the_command_after_the_work() {
+    let server = Server::start();
+    let mut client = server.client();
+    let quorum = redis_lock_client::Client::quorum([("127.0.0.1", server.port())]);
+    for locks in [client_of(server.port()), quorum.expect("an address")] {
+        let job = locks.lock(KEY).ttl(TTL * 60).at_least(TTL * 600);
+        let guard = job.acquire().await.expect("a free lock");
+        let lease =
+            "redis.setresp(3) return redis.call('LOCK.INFO', KEYS[1]).map['held-by'][1].map";
+        let lease = client.call(&["EVAL", &format!("{lease}['ttl-ms']"), "1", KEY]);
+        assert!(matches!(lease, redis::Value::Int(500_000..)), "{lease:?}");
+        client.say("CONFIG SET redislock.confirm-grants yes");
+        assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Unavailable));
+        assert!(client.exists(KEY));
+        client.say("CONFIG SET redislock.confirm-grants no");
+        client.say("FLUSHALL");
+    }
+}
