@@ -95,3 +95,10 @@ def test_install_brings_completions_and_man_pages(site: Site) -> None:
     site.shell(". prefix/share/bash-completion/completions/redis-lock; complete -p redis-lock")
     site.shell("grep LOCK_TOKEN prefix/share/man/man1/redis-lock-run.1")
     assert site.shell(f"{make} uninstall >&2 && find prefix -type f").stdout == ""
+
+
+def test_release_needs_no_replica(site: Site) -> None:
+    ask(site, "k", "a")
+    site.server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")  # refuses LOCK.EXTEND ... EXACT
+    assert site.shell("redis-lock release k a").stdout == "k: ended the hold of a\n"
+    assert site.server.call("DBSIZE") == 0
