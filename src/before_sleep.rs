@@ -59,7 +59,7 @@ pub fn run(ctx: Context<'_>) {
     let mut is_unfinished = false;
     if state::take_work(now) {
         let db = ctx.db();
-        is_unfinished = work(ctx, now);
+        is_unfinished = work(ctx, now) || confirm::owes_request();
         // Select the original database again, because other modules use the same context.
         ctx.select_db(db);
         report_if_slow(ctx, now);

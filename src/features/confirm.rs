@@ -2,11 +2,12 @@
 //! joined by a full resynchronization.
 //!
 //! A master withholds a positive reply until a replica has reported an offset that includes the
-//! change. A replica reports its offset as soon as it has applied changes to locks.
+//! change. A replica reports its offset as soon as it has applied changes to locks. Some replicas
+//! cannot do that on their own, so the master also asks.
 
 use crate::effects::{self, propagate_nothing};
 use crate::server::Context;
-use crate::server::api::{Flags, Level, log};
+use crate::server::api::{Flags, Level, is_write_paused, log};
 use crate::server::global::Global;
 use crate::state;
 use redis_lock_core::{BootTime, Event, MAX_REPLICAS, Millis, Now};
@@ -28,6 +29,9 @@ struct Replicas {
     owes_report: bool,
     /// Whether the master must send something that its replicas can confirm.
     must_ask: bool,
+    /// The number of withheld replies at the last request for offsets, or `None` if a new request
+    /// is needed in any case.
+    asked_at: Option<u64>,
 }
 
 static REPLICAS: Global<Replicas> = Global::new(Replicas {
@@ -36,6 +40,7 @@ static REPLICAS: Global<Replicas> = Global::new(Replicas {
     full_syncs: Some(0),
     owes_report: false,
     must_ask: false,
+    asked_at: None,
 });
 
 fn is_on() -> bool {
@@ -58,7 +63,13 @@ pub fn exchange_reports(ctx: Context<'_>, now: Now) {
     if !state::read(|engine| engine.needs_report()) || !state::is_master() {
         return;
     }
-    let Some(replication) = ctx.replication(false) else { return };
+    let replication = ctx.replication(false);
+    // The answer to a request does not include the request itself, so read the offset first.
+    if owes_request() {
+        REPLICAS.with(|replicas| replicas.asked_at = Some(withheld_replies()));
+        ctx.ask_for_offsets();
+    }
+    let Some(replication) = replication else { return };
     // The server reports each change of the list, so both lists have the same order.
     let reports: Vec<(u64, u64)> = REPLICAS.with(|replicas| {
         debug_assert_eq!(replicas.online.len(), replication.replicas.len());
@@ -68,11 +79,24 @@ pub fn exchange_reports(ctx: Context<'_>, now: Now) {
     effects::apply(ctx, now, Event::Report { offset: replication.offset, replicas: &reports });
 }
 
+fn withheld_replies() -> u64 {
+    state::read(|engine| engine.withheld_replies().0)
+}
+
+/// Returns whether [`exchange_reports`] must ask the replicas for their offsets. A request cannot
+/// cover changes of the same call of `before_sleep::run`, because they form one transaction.
+pub fn owes_request() -> bool {
+    state::read(|engine| engine.needs_report() && engine.is_master())
+        && REPLICAS.with(|replicas| replicas.asked_at != Some(withheld_replies()))
+        && !is_write_paused()
+}
+
 /// After a full resynchronization, sends the replicas a command that changes nothing, so that
 /// another replica can end the doubt.
 pub fn ask(ctx: Context<'_>) {
     if REPLICAS.with(|replicas| std::mem::take(&mut replicas.must_ask)) {
         propagate_nothing(ctx);
+        REPLICAS.with(|replicas| replicas.asked_at = None);
     }
 }
 

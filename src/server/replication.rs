@@ -5,6 +5,7 @@ use super::api::{Context, server, slice};
 use redis_module::raw;
 use std::ffi::CStr;
 use std::ptr::NonNull;
+use std::sync::OnceLock;
 
 /// The state of a master, as ROLE reports it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -84,7 +85,58 @@ impl Context<'_> {
 
     /// Makes this replica report its replication offset to its master. Otherwise, a replica reports
     /// its offset only once a second.
+    ///
+    /// Does nothing if an I/O thread may own the master's connection. The main thread then owns it
+    /// only during a command of the master, and the offset does not include that command yet. Such
+    /// a replica depends on [`Context::ask_for_offsets`].
     pub fn report_offset(self) {
-        drop(Reply::of(self, c"REPLCONF", [c"GETACK", c"*"], c"cc"));
+        if !self.kind().gives_master_to_io_thread {
+            drop(Reply::of(self, c"REPLCONF", [c"GETACK", c"*"], c"cc"));
+        }
     }
+
+    /// Makes the replicas report an offset that includes all earlier transactions, as WAIT does.
+    /// The server must accept writes.
+    ///
+    /// Does nothing on Valkey, where a command without a key can cancel a slot migration, and where
+    /// [`Context::report_offset`] always works.
+    pub fn ask_for_offsets(self) {
+        if self.kind().is_valkey {
+            return;
+        }
+        // SAFETY: the arguments match the format `cc`: two C strings. `A` omits the AOF.
+        unsafe {
+            server!(RedisModule_Replicate)(
+                self.as_ptr(),
+                c"REPLCONF".as_ptr(),
+                c"Acc".as_ptr(),
+                c"GETACK".as_ptr(),
+                c"*".as_ptr(),
+            );
+        }
+    }
+
+    /// Reads INFO at the first use, because the server starts its I/O threads after it has loaded
+    /// the module. Redis cannot change their number later.
+    fn kind(self) -> Kind {
+        static KIND: OnceLock<Kind> = OnceLock::new();
+        *KIND.get_or_init(|| {
+            let field = |name| self.server_info(c"server", name);
+            let version = field(c"redis_version").unwrap_or_default();
+            let version = version.split('.').map_while(|part| part.parse::<u32>().ok());
+            Kind {
+                is_valkey: field(c"valkey_version").is_some(),
+                // The release candidates of 8.6 are called 8.5. Valkey calls itself Redis 7.2.
+                gives_master_to_io_thread: version.ge([8, 5])
+                    && field(c"io_threads_active").is_none_or(|is_active| is_active != "0"),
+            }
+        })
+    }
+}
+
+/// Differences between servers that no function of the module API reveals.
+#[derive(Clone, Copy)]
+struct Kind {
+    is_valkey: bool,
+    gives_master_to_io_thread: bool,
 }

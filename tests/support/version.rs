@@ -63,6 +63,11 @@ impl Version {
         self.is_at_least([0; 3], [9, 0, 1])
     }
 
+    /// Returns whether a replica with I/O threads hands the connection of its master to one of them.
+    pub fn gives_master_to_io_thread(self) -> bool {
+        self.is_at_least([8, 6, 0], [u32::MAX; 3])
+    }
+
     /// Returns whether modules can block a client that has subscribed to a channel. Valkey 8.1.1
     /// and later do not let modules block subscribers.
     pub fn lets_subscribers_wait(self) -> bool {

@@ -1,0 +1,62 @@
+//! Reports of replicas with and without I/O threads.
+
+use super::{SETTINGS, end_doubt, granted};
+use crate::support::{Server, Version, Waiter, catch_up, eventually, replica_of};
+
+fn with_threads(threads: &str) -> Vec<&str> {
+    [&SETTINGS[..], &[threads]].concat()
+}
+
+/// A replica's own report comes once a second, which is too late for some of these requests.
+#[test]
+fn grants_are_confirmed_with_and_without_io_threads() {
+    let (one, four) = (with_threads("io-threads 1"), with_threads("io-threads 4"));
+    for (of_master, of_replica) in [(&one, &one), (&one, &four), (&four, &one), (&four, &four)] {
+        let server = Server::with(of_master);
+        let _replica = replica_of(&server, of_replica);
+        let mut master = server.client();
+        end_doubt(&mut master);
+        granted(&mut master, "first", "alice");
+        let unconfirmed = master.info("redislock_unconfirmed_replies");
+        for number in 0..20 {
+            master.acquired(&format!("k{number}"), "alice", 60_000);
+            // The master grants this lock outside of a command, when the key expires.
+            let line = format!("LOCK.ACQUIRE k{number} bob 60000 BLOCK 0");
+            let mut bob = Waiter::joins(&server, &mut master, &line);
+            master.say(&format!("PEXPIRE k{number} 1"));
+            bob.token();
+        }
+        assert_eq!(master.info("redislock_unconfirmed_replies"), unconfirmed);
+    }
+}
+
+#[test]
+fn a_replica_does_not_write_to_a_connection_that_an_io_thread_owns() {
+    for threads in ["io-threads 1", "io-threads 4"] {
+        // This master asks for no reports, like the master of an older release.
+        let server = Server::start();
+        let replica = replica_of(&server, &with_threads(threads));
+        let (mut master, mut replica) = (server.client(), replica.client());
+        master.acquired("k", "alice", 60_000);
+        catch_up(&mut master, &mut replica);
+        let is_shared =
+            threads != "io-threads 1" && Version::of(&mut replica).gives_master_to_io_thread();
+        eventually("the replica reports only on a connection of the main thread", || {
+            let has_reported = replica.text("INFO commandstats").contains("cmdstat_replconf");
+            (has_reported != is_shared).then_some(())
+        });
+    }
+}
+
+#[test]
+fn requests_for_reports_stay_out_of_the_aof() {
+    let server = Server::with(&[&SETTINGS[..], &["appendfsync always"]].concat());
+    let _replica = replica_of(&server, &SETTINGS);
+    let mut master = server.client();
+    end_doubt(&mut master);
+    granted(&mut master, "k", "alice");
+    let files = std::fs::read_dir(server.directory().join("appendonlydir")).expect("a folder");
+    let files = files.flat_map(|file| std::fs::read(file.expect("a file").path()).expect("a file"));
+    let aof = String::from_utf8_lossy(&files.collect::<Vec<_>>()).into_owned();
+    assert!(aof.contains("LOCK._GRANT") && !aof.contains("REPLCONF"), "{aof}");
+}
