@@ -3,8 +3,9 @@
 //! `RedisModule_Call` returns no reply if the command has been renamed or cannot run at the moment.
 //! Callers must handle a missing reply.
 
-use super::api::{Context, Flags, Name, OwnedName, long, server, slice};
+use super::api::{Context, Flags, Name, OwnedName, server, slice};
 use redis_module::raw;
+use std::borrow::Cow;
 use std::ffi::{CStr, c_int};
 use std::ptr::NonNull;
 
@@ -12,13 +13,10 @@ use std::ptr::NonNull;
 /// then called the current command.
 const NO_USER: c_int = libc::ENOTSUP;
 
+/// The reply of a command that the module has called.
 pub struct CallReply(NonNull<raw::RedisModuleCallReply>);
 
 impl CallReply {
-    fn new(reply: *mut raw::RedisModuleCallReply) -> Option<Self> {
-        NonNull::new(reply).map(Self)
-    }
-
     /// Sends the reply of the called command to the client unchanged.
     pub(super) fn forward(&self, ctx: Context<'_>) {
         // SAFETY: `Context` and `CallReply` guarantee valid pointers.
@@ -30,31 +28,42 @@ impl CallReply {
     pub fn error(&self) -> Option<String> {
         // SAFETY: `CallReply` guarantees a valid pointer.
         let kind = unsafe { server!(RedisModule_CallReplyType)(self.0.as_ptr()) };
-        (kind == raw::REDISMODULE_REPLY_ERROR as c_int)
-            .then(|| String::from_utf8_lossy(text(self.0.as_ptr())).into_owned())
+        if kind != raw::REDISMODULE_REPLY_ERROR as c_int {
+            return None;
+        }
+        self.text(&[]).map(Cow::into_owned)
     }
 
-    /// Returns an element of nested arrays as text, or `None` if the element does not exist. `path`
-    /// contains the element's index in each array, from the outermost to the innermost.
-    fn element(&self, path: &[usize]) -> Option<String> {
-        let element = path.iter().try_fold(self.0, |array, &index| {
+    /// Returns an element of nested arrays, or `None` if the element does not exist. `path` contains
+    /// the element's index in each array, from the outermost to the innermost.
+    fn element(&self, path: &[usize]) -> Option<NonNull<raw::RedisModuleCallReply>> {
+        path.iter().try_fold(self.0, |array, &index| {
             // SAFETY: `CallReply` guarantees a valid pointer. If the reply is not an array or is
             // too short, the server returns null.
             NonNull::new(unsafe {
                 server!(RedisModule_CallReplyArrayElement)(array.as_ptr(), index)
             })
-        })?;
-        Some(String::from_utf8_lossy(text(element.as_ptr())).into_owned())
+        })
     }
-}
 
-fn text<'a>(reply: *mut raw::RedisModuleCallReply) -> &'a [u8] {
-    let mut length = 0;
-    // SAFETY: the caller frees the reply only after it has copied the text. For a reply without
-    // text, the server returns null, which the function `slice` accepts.
-    unsafe {
-        let bytes = server!(RedisModule_CallReplyStringPtr)(reply, &mut length);
-        slice(bytes, length)
+    /// Returns the text of an element. The text is empty if the element is a number or an array.
+    pub(super) fn text(&self, path: &[usize]) -> Option<Cow<'_, str>> {
+        let (element, mut length) = (self.element(path)?, 0);
+        // SAFETY: the element and its text live as long as `self`. For an element without text, the
+        // server returns null, which the function `slice` accepts.
+        let bytes = unsafe {
+            let bytes = server!(RedisModule_CallReplyStringPtr)(element.as_ptr(), &mut length);
+            slice(bytes, length)
+        };
+        Some(String::from_utf8_lossy(bytes))
+    }
+
+    /// Returns an element that is an integer and not negative.
+    pub(super) fn number(&self, path: &[usize]) -> Option<u64> {
+        let element = self.element(path)?;
+        // SAFETY: the element lives as long as `self`. If it is not an integer, the server returns
+        // a negative number.
+        u64::try_from(unsafe { server!(RedisModule_CallReplyInteger)(element.as_ptr()) }).ok()
     }
 }
 
@@ -79,72 +88,59 @@ pub enum Permission {
 impl Context<'_> {
     /// Returns the value of a server setting, or `None` if CONFIG GET is not available.
     pub fn config(self, name: &CStr) -> Option<String> {
-        // SAFETY: the arguments match the format `cc`: two C strings.
-        let reply = unsafe {
-            server!(RedisModule_Call)(
-                self.as_ptr(),
-                c"CONFIG".as_ptr(),
-                c"cc".as_ptr(),
-                c"GET".as_ptr(),
-                name.as_ptr(),
-            )
-        };
-        CallReply::new(reply)?.element(&[1])
+        self.query(c"CONFIG", [b"GET", name.to_bytes()])?.text(&[1]).map(Cow::into_owned)
     }
 
     /// Returns the path from which the server has loaded a module, or `None` if MODULE LIST is not
     /// available.
     pub(super) fn module_path(self, name: &CStr) -> Option<String> {
-        let reply = self.call(c"MODULE", c"v", &[OwnedName::new(b"LIST").name()]).0?;
-        let mut names = (0..).map_while(|index| reply.element(&[index, 1]));
+        let reply = self.query(c"MODULE", [b"LIST"])?;
+        let mut names = (0..).map_while(|index| reply.text(&[index, 1]));
         let index = names.position(|found| found.as_bytes() == name.to_bytes())?;
-        reply.element(&[index, 5])
+        reply.text(&[index, 5]).map(Cow::into_owned)
     }
 
     /// Returns the flags of a command, such as `write`, or `None` if the server does not have the
     /// command. If COMMAND INFO is not available, returns no flags.
     pub fn command_flags(self, command: Name<'_>) -> Option<Vec<String>> {
-        let info = OwnedName::new(b"INFO");
-        let Some(reply) = self.call(c"COMMAND", c"v", &[info.name(), command]).0 else {
+        let Some(reply) = self.query(c"COMMAND", [b"INFO", command.bytes()]) else {
             return Some(Vec::new());
         };
         reply.element(&[0, 0])?;
-        Some((0..).map_while(|index| reply.element(&[0, 2, index])).collect())
+        Some((0..).map_while(|index| reply.text(&[0, 2, index])).map(Cow::into_owned).collect())
     }
 
     /// Returns the file descriptor of a client's connection. The module API does not provide file
     /// descriptors, so this function calls CLIENT LIST. Returns `None` if CLIENT LIST is not
     /// available.
     pub(super) fn socket(self, client: u64) -> Option<c_int> {
-        self.client_fields(client, [b"fd="]).map(|[fd]| fd)
+        self.client_fields(client, ["fd="]).map(|[fd]| fd)
     }
 
     /// Returns whether the server has written all replies to this client.
     pub fn has_written_all(self, client: u64) -> bool {
-        self.client_fields(client, [b"obl=", b"oll="]) == Some([0, 0])
+        self.client_fields(client, ["obl=", "oll="]) == Some([0, 0])
     }
 
     /// Returns numeric fields of one client from CLIENT LIST.
-    fn client_fields<const N: usize>(self, client: u64, names: [&[u8]; N]) -> Option<[c_int; N]> {
-        // SAFETY: the arguments match the format `ccl`: two C strings and a `long long`.
-        let reply = unsafe {
-            server!(RedisModule_Call)(
-                self.as_ptr(),
-                c"CLIENT".as_ptr(),
-                c"ccl".as_ptr(),
-                c"LIST".as_ptr(),
-                c"ID".as_ptr(),
-                long(client),
-            )
-        };
-        let reply = CallReply::new(reply)?;
-        let line = text(reply.0.as_ptr());
+    fn client_fields<const N: usize>(self, client: u64, names: [&str; N]) -> Option<[c_int; N]> {
+        let reply = self.query(c"CLIENT", [b"LIST", b"ID", client.to_string().as_bytes()])?;
+        let line = reply.text(&[])?;
         let mut numbers = [0; N];
         for (number, name) in numbers.iter_mut().zip(names) {
-            let value = line.split(|&byte| byte == b' ').find_map(|it| it.strip_prefix(name))?;
-            *number = str::from_utf8(value).ok()?.parse().ok()?;
+            *number = line.split(' ').find_map(|it| it.strip_prefix(name))?.parse().ok()?;
         }
         Some(numbers)
+    }
+
+    /// Calls a command on behalf of the module itself, without checks and without propagation.
+    pub(super) fn query<const N: usize>(
+        self,
+        command: &CStr,
+        args: [&[u8]; N],
+    ) -> Option<CallReply> {
+        let args = args.map(OwnedName::new);
+        self.call(command, c"v", &args.each_ref().map(OwnedName::name)).0
     }
 
     /// Calls a command. Returns the reply and the value of `errno`, which is zero if the server has
@@ -167,7 +163,7 @@ impl Context<'_> {
             )
         };
         let errno = std::io::Error::last_os_error().raw_os_error();
-        (CallReply::new(reply), errno)
+        (NonNull::new(reply).map(CallReply), errno)
     }
 
     /// Runs `command` with `keys`, and returns whether the server allowed the command. In

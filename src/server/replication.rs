@@ -1,10 +1,7 @@
 //! How far replicas are in the replication stream. The module API has no functions for this, so the
 //! module calls the server's own commands.
 
-use super::api::{Context, server, slice};
-use redis_module::raw;
-use std::ffi::CStr;
-use std::ptr::NonNull;
+use super::api::{Context, server};
 use std::sync::OnceLock;
 
 /// The state of a master, as ROLE reports it.
@@ -16,71 +13,23 @@ pub struct Replication {
     pub replicas: Vec<(String, u64)>,
 }
 
-struct Reply(NonNull<raw::RedisModuleCallReply>);
-
-impl Reply {
-    /// Calls a command with up to two arguments.
-    fn of(ctx: Context<'_>, command: &CStr, args: [&CStr; 2], format: &CStr) -> Option<Self> {
-        // SAFETY: `format` tells how many of the C strings the server reads.
-        let reply = unsafe {
-            let (command, [a, b]) = (command.as_ptr(), args.map(CStr::as_ptr));
-            server!(RedisModule_Call)(ctx.as_ptr(), command, format.as_ptr(), a, b)
-        };
-        NonNull::new(reply).map(Self)
-    }
-}
-
-impl Drop for Reply {
-    fn drop(&mut self) {
-        // SAFETY: the module owns the reply, and nothing else frees it.
-        unsafe { server!(RedisModule_FreeCallReply)(self.0.as_ptr()) };
-    }
-}
-
-/// Returns an element of an array reply. Returns null if `reply` is null, or is too short.
-fn element(reply: *mut raw::RedisModuleCallReply, index: usize) -> *mut raw::RedisModuleCallReply {
-    if reply.is_null() {
-        return reply;
-    }
-    // SAFETY: the reply is valid. If it is not an array, the server returns null.
-    unsafe { server!(RedisModule_CallReplyArrayElement)(reply, index) }
-}
-
-fn text<'a>(reply: *mut raw::RedisModuleCallReply) -> &'a str {
-    if reply.is_null() {
-        return "";
-    }
-    let mut length = 0;
-    // SAFETY: the reply is valid, and the callers copy the text before they free the reply.
-    unsafe {
-        let bytes = server!(RedisModule_CallReplyStringPtr)(reply, &mut length);
-        str::from_utf8(slice(bytes, length)).unwrap_or_default()
-    }
-}
-
 impl Context<'_> {
     /// Returns the offsets of this master and its replicas, or `None` on a replica, or if ROLE has
     /// been renamed. Reading the addresses takes longer, so they are empty unless needed.
     pub fn replication(self, with_addresses: bool) -> Option<Replication> {
-        let reply = Reply::of(self, c"ROLE", [c"", c""], c"")?;
-        let role = reply.0.as_ptr();
-        if text(element(role, 0)) != "master" {
+        let role = self.query(c"ROLE", [])?;
+        if role.text(&[0])? != "master" {
             return None;
         }
-        // SAFETY: the reply is valid. If it is not an integer, the server returns a negative number.
-        let offset = unsafe { server!(RedisModule_CallReplyInteger)(element(role, 1)) };
-        let list = element(role, 2);
         let replicas = (0..).map_while(|index| {
-            let replica = element(list, index);
-            (!replica.is_null()).then(|| {
-                let address = match with_addresses {
-                    true => format!("{}:{}", text(element(replica, 0)), text(element(replica, 1))),
-                    false => String::new(),
-                };
-                (address, text(element(replica, 2)).parse().unwrap_or_default())
-            })
+            let field = |field| role.text(&[2, index, field]);
+            let address = match with_addresses {
+                true => format!("{}:{}", field(0)?, field(1)?),
+                false => String::new(),
+            };
+            Some((address, field(2)?.parse().unwrap_or_default()))
         });
-        Some(Replication { offset: u64::try_from(offset).ok()?, replicas: replicas.collect() })
+        Some(Replication { offset: role.number(&[1])?, replicas: replicas.collect() })
     }
 
     /// Makes this replica report its replication offset to its master. Otherwise, a replica reports
@@ -91,7 +40,7 @@ impl Context<'_> {
     /// a replica depends on [`Context::ask_for_offsets`].
     pub fn report_offset(self) {
         if !self.kind().gives_master_to_io_thread {
-            drop(Reply::of(self, c"REPLCONF", [c"GETACK", c"*"], c"cc"));
+            self.query(c"REPLCONF", [b"GETACK", b"*"]);
         }
     }
 
