@@ -66,6 +66,12 @@ pub struct LockSummary {
 }
 
 impl Engine {
+    /// Returns the owner and the channel of each waiter with NOTIFY.
+    pub fn waiters_with_channel(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let waiters = self.queues.all_waiters();
+        waiters.filter_map(|waiter| Some((&*waiter.owner, waiter.extras().notify.as_deref()?)))
+    }
+
     /// Returns information about the lock of a key, with at most `max` holds and `max` waiters. If
     /// `owner` is given, only that owner's holds and position are listed.
     pub fn info(

@@ -180,6 +180,10 @@ impl Queues {
         self.waiters.get(id)
     }
 
+    pub fn all_waiters(&self) -> impl Iterator<Item = &Waiter> {
+        (0..self.waiters.count()).filter_map(|id| self.waiter(id))
+    }
+
     /// Returns the queues of one database, or of all databases.
     pub fn all(&self, db: Option<u32>) -> Vec<QueueId> {
         let is_wanted =
