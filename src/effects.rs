@@ -149,10 +149,15 @@ fn store_hold(
     }
 }
 
-/// Sends the replicas and the AOF a command that changes nothing.
+/// Sends the replicas and the AOF a command that changes nothing: no hold has the token 1. Replicas
+/// would log an error for a key of another type, so the command names a key that is not one.
 pub fn propagate_nothing(ctx: Context<'_>) {
-    let (no_key, token) = (OwnedName::new(b""), OwnedName::new(b"1"));
-    ctx.replicate(&END, no_key.name(), token.name());
+    let mut names = (0_u64..).map(|n| OwnedName::new(format!("redislock:{n}").as_bytes()));
+    let fits =
+        |name: &OwnedName| data_type::lock_under(&ctx.open(name.name(), Access::Write)).is_ok();
+    if let Some(key) = names.find(fits) {
+        ctx.replicate(&END, key.name(), OwnedName::new(b"1").name());
+    }
 }
 
 /// Carries out an effect that does not concern a key.

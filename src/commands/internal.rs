@@ -78,6 +78,10 @@ pub fn end(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
         let mut args = Arguments::new(&END, args);
         let name = args.required()?;
         let token = if args.is_next(b"*") { None } else { Some(args.token()?) };
+        // Older masters send `LOCK._END "" 1` to get a report, whatever that key contains.
+        if name.bytes().is_empty() && token.is_some_and(|token| token.get() == 1) {
+            return Ok(());
+        }
         let target = dispatch::open(ctx, &[name], Access::Write)?;
         let (now, at) = (state::now(), target.keys[0]);
         let output = state::step(now, Event::ApplyEnd { at, token })?;

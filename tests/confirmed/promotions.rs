@@ -1,8 +1,8 @@
 //! A promoted replica grants locks at once if the old master has lost its last follower, and waits
 //! for the old leases otherwise.
 
-use super::{Trio, end_doubt, granted};
-use crate::support::{Client, eventually, now};
+use super::{SETTINGS, Trio, end_doubt, granted};
+use crate::support::{Client, Server, Stream, eventually, now};
 use std::time::Duration;
 
 fn refusal(client: &mut Client) -> String {
@@ -137,4 +137,18 @@ fn a_joined_server_does_not_confirm_a_grant_that_waits() {
     assert!(answer.starts_with("-NOREPLICAS") || answer.starts_with("-QUARANTINE"), "{answer}");
     let error = old.error_of("LOCK.ACQUIRE k carol 30000");
     assert!(error.starts_with("QUARANTINE ") || error.starts_with("NOREPLICAS "), "{error}");
+}
+
+/// Replicas of all releases log an error if LOCK._END names a key of another type.
+#[test]
+fn the_question_after_a_full_resynchronization_names_no_key_of_a_user() {
+    let server = Server::with(&SETTINGS);
+    let mut master = server.client();
+    let taken = ["", "redislock:0", "redislock:1"];
+    taken.iter().for_each(|key| drop(master.call(&["SET", key, "mine"])));
+    let mut stream = Stream::of(server.port());
+    let question = eventually("the question", || {
+        stream.heard(&mut master).into_iter().find(|command| command.starts_with("LOCK._END"))
+    });
+    assert_eq!(question, "LOCK._END redislock:2 1");
 }

@@ -85,6 +85,17 @@ fn damaged_commands_are_refused_one_by_one_and_logged() {
     server.assert_healthy();
 }
 
+/// Older masters send this command to get a report from their replicas.
+#[test]
+fn an_end_without_a_key_leaves_a_key_with_an_empty_name_alone() {
+    let mut server = Server::with(&ALWAYS);
+    server.kill();
+    append(&server, &[&[b"SET", b"", b"mine"], &[b"LOCK._END", b"", b"1"]]);
+    server.start_again();
+    assert_eq!(server.client().bytes(&["GET", ""]), b"mine");
+    assert!(!server.log().contains("CRITICAL"));
+}
+
 /// The owner released the lock before the lease expired, so no cooldown may begin when the server
 /// loads the AOF file.
 #[test]
