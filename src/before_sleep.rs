@@ -31,7 +31,7 @@ const MAX_TIMED_OUT: usize = 256;
 /// The maximum number of wait queues in which one call of [`run`] grants locks.
 const MAX_GRANTED: usize = 256;
 /// The maximum number of lock table entries that one call of [`run`] examines to free memory after
-/// FLUSHALL or a demotion.
+/// FLUSHALL.
 pub const MAX_RECLAIMED: u32 = 1_024;
 /// The minimum duration of a slow call of [`run`], in milliseconds.
 const SLOW_MS: u64 = 2;
@@ -64,6 +64,7 @@ pub fn run(ctx: Context<'_>) {
         ctx.select_db(db);
         report_if_slow(ctx, now);
     }
+    is_unfinished |= listeners::publish(ctx);
     set_timer(now, is_unfinished);
     state::set_late(true);
 }
@@ -83,11 +84,11 @@ fn work(ctx: Context<'_>, now: Now) -> bool {
     grant_next(ctx, now) || has_to_reclaim
 }
 
-/// Frees some flushed locks and forgotten listeners. Returns whether more are left. The rest cannot
-/// wait for [`cron`], because an owner hears of a flush only when its lock is freed.
+/// Frees some flushed locks. Returns whether more are left. The rest cannot wait for [`cron`],
+/// because an owner hears of a flush only when its lock is freed.
 fn reclaim(ctx: Context<'_>, now: Now) -> bool {
     apply(ctx, now, Event::Reclaim { max: MAX_RECLAIMED });
-    listeners::free_forgotten(MAX_RECLAIMED) || state::read(|engine| engine.has_to_reclaim())
+    state::read(|engine| engine.has_to_reclaim())
 }
 
 fn can_write() -> bool {

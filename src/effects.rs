@@ -49,7 +49,7 @@ pub fn carry_out(
 ) {
     if origin != Origin::Elsewhere {
         stats::count(&output);
-        listeners::notify(ctx, &output);
+        listeners::notify(&output);
     }
     for effects in output.effects.chunk_by(|_, next| !matches!(next, Effect::Key { .. })) {
         match (effects, at) {
@@ -168,10 +168,7 @@ fn tell(ctx: Context<'_>, effect: &Effect) {
             let (key, record) = (OwnedName::new(first_key(record)), OwnedName::new(record));
             ctx.replicate(&QUEUE, key.name(), record.name());
         }
-        Effect::Publish { channel, owner } => {
-            let to_shard = state::read(|engine| engine.settings().is_cluster);
-            ctx.publish(channel, owner, to_shard);
-        }
+        Effect::Publish { channel, owner } => listeners::notify_waiter(owner, channel),
         // The lock's key no longer exists, for example after FLUSHALL.
         Effect::Key { .. }
         | Effect::Granted { .. }
@@ -194,7 +191,7 @@ pub fn report_removed(ctx: Context<'_>) {
 /// Updates the stats and publishes the keyspace events for a lock whose key the server has removed.
 fn report(ctx: Context<'_>, output: Output) {
     stats::count(&output);
-    listeners::notify(ctx, &output);
+    listeners::notify(&output);
     if !has_event_listeners() {
         return;
     }

@@ -37,7 +37,7 @@ pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
             quarantine::begin_after_promotion(ctx);
         }
         ServerEvent::Demoted => {
-            listeners::clear();
+            listeners::demote();
             apply(ctx, Event::Demoted);
         }
         ServerEvent::LoadingEnded if state::is_master() => state::note(Event::Started),
@@ -51,7 +51,7 @@ pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
         ServerEvent::Flushed(db) => {
             apply(ctx, Event::Flushed(db));
             if Flags::of_server().is_loading() {
-                reclaim_uncounted(ctx);
+                reclaim_uncounted();
             }
         }
         ServerEvent::Swapped(a, b) => apply(ctx, Event::Swapped(a, b)),
@@ -82,12 +82,12 @@ fn forget_last_master() {
 
 /// Frees the memory of all flushed locks, without counting them in the stats. `before_sleep` cannot
 /// free this memory, because it does not run while the server loads an AOF.
-fn reclaim_uncounted(ctx: Context<'_>) {
+fn reclaim_uncounted() {
     let event = Event::Reclaim { max: before_sleep::MAX_RECLAIMED };
     while state::read(|engine| engine.has_to_reclaim())
         && let Ok(output) = state::step(state::now(), event)
     {
-        listeners::notify(ctx, &output);
+        listeners::notify(&output);
     }
 }
 

@@ -1,8 +1,12 @@
-//! The option NOTIFY tells an owner that it has lost its lock.
+//! The option NOTIFY tells an owner when to ask the server again.
 //!
 //! When a hold ends in any way other than LOCK.RELEASE, the module publishes the owner's name to the
 //! channel that the owner has chosen. Replicas and files do not contain the channels, so an owner
-//! names its channel again with each LOCK.EXTEND.
+//! names its channel again with each LOCK.EXTEND. After a demotion, all owners get a message, so that
+//! they turn to the new master.
+//!
+//! Only [`publish`] sends messages, and never during a command. Redis 7.0 would write the message
+//! into the middle of the reply if the client of the command has subscribed to the channel.
 
 use crate::server::Context;
 use crate::server::global::Global;
@@ -16,8 +20,26 @@ type Listeners = BTreeMap<LockId, Vec<Listener>>;
 
 static LISTENERS: Global<Listeners> = Global::new(BTreeMap::new());
 
-/// The listeners from before a demotion. Freeing them all at once would pause the server.
-static FORGOTTEN: Global<Vec<Listeners>> = Global::new(Vec::new());
+/// What the owner was when it named its channel.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Holder,
+    Waiter,
+}
+
+type Message = (Role, Listener);
+
+/// The messages of the current turn of the event loop.
+static OUTBOX: Global<Vec<Message>> = Global::new(Vec::new());
+
+/// The messages about demotions. Sending or freeing them all at once would pause the server.
+static FAREWELLS: Global<Vec<Box<dyn Iterator<Item = Message>>>> = Global::new(Vec::new());
+
+/// The maximum number of messages about demotions in one call of [`publish`].
+const MAX_FAREWELLS: usize = 1_024;
+/// The same in a cluster. There a message to another server has more than 2 KB, and the server writes
+/// only 64 KB to it in each turn of the event loop. The rest would pile up in memory.
+const MAX_FAREWELLS_IN_CLUSTER: usize = 16;
 
 /// Remembers the channel of an owner for those of the `locks` that the owner holds.
 pub fn add(locks: impl Iterator<Item = LockId>, owner: &[u8], channel: &[u8]) {
@@ -35,7 +57,7 @@ pub fn add(locks: impl Iterator<Item = LockId>, owner: &[u8], channel: &[u8]) {
 }
 
 /// Tells the owners whose holds have ended. After a flush, the engine ends the holds step by step.
-pub fn notify(ctx: Context<'_>, output: &Output) {
+pub fn notify(output: &Output) {
     if LISTENERS.with(|all| all.is_empty()) {
         return;
     }
@@ -51,23 +73,53 @@ pub fn notify(ctx: Context<'_>, output: &Output) {
             _ => continue,
         };
         if let Some(listener) = remove(lock, &owner).filter(|_| reason != EndReason::Released) {
-            publish(ctx, &listener);
+            OUTBOX.with(|outbox| outbox.push((Role::Holder, listener)));
         }
     }
 }
 
-/// Forgets all channels, because a replica neither grants locks nor ends holds.
-pub fn clear() {
-    let all = LISTENERS.with(std::mem::take);
-    FORGOTTEN.with(|forgotten| forgotten.push(all));
+/// Tells a waiter that it has got the lock.
+pub fn notify_waiter(owner: &[u8], channel: &[u8]) {
+    OUTBOX.with(|outbox| outbox.push(to_waiter((owner, channel))));
 }
 
-/// Frees the forgotten listeners of at most `max` locks. Returns whether any may be left.
-pub fn free_forgotten(max: u32) -> bool {
-    FORGOTTEN.with(|forgotten| {
-        forgotten.pop_if(|all| (0..max).any(|_| all.pop_first().is_none()));
-        !forgotten.is_empty()
-    })
+fn to_waiter((owner, channel): (&[u8], &[u8])) -> Message {
+    (Role::Waiter, (Owner::from(owner), Bytes::from(channel)))
+}
+
+/// Tells all owners, and forgets their channels, because a replica neither grants locks nor ends
+/// holds. The engine must not know of the demotion yet, because it then drops the waiters.
+pub fn demote() {
+    if !state::is_master() {
+        return;
+    }
+    let waiters: Vec<_> =
+        state::read(|engine| engine.waiters_with_channel().map(to_waiter).collect());
+    let holders = LISTENERS.with(std::mem::take).into_values().flatten();
+    let messages = holders.map(|listener| (Role::Holder, listener)).chain(waiters);
+    FAREWELLS.with(|all| all.push(Box::new(messages)));
+}
+
+/// Sends the messages of this turn of the event loop, and some messages about demotions. Returns
+/// whether any may be left.
+pub fn publish(ctx: Context<'_>) -> bool {
+    let is_cluster = state::read(|engine| engine.settings().is_cluster);
+    let max = if is_cluster { MAX_FAREWELLS_IN_CLUSTER } else { MAX_FAREWELLS };
+    let mut messages = OUTBOX.with(std::mem::take);
+    let has_more = FAREWELLS.with(|all| {
+        let full = messages.len() + max;
+        all.pop_if(|farewells| {
+            messages.extend(farewells.take(max));
+            messages.len() < full
+        });
+        !all.is_empty()
+    });
+    for (role, (owner, channel)) in messages {
+        // In a cluster, a normal channel reaches the subscribers of all servers. Losses are rare, so
+        // the messages between the servers cost little. Grants are frequent.
+        ctx.publish(&channel, &owner, is_cluster && role == Role::Waiter);
+    }
+    has_more
 }
 
 fn remove(lock: LockId, owner: &[u8]) -> Option<Listener> {
@@ -80,10 +132,4 @@ fn remove(lock: LockId, owner: &[u8]) -> Option<Listener> {
         }
         Some(listener)
     })
-}
-
-/// In a cluster, a normal channel reaches the subscribers of all servers. Losses are rare, so the
-/// messages between the servers cost little.
-fn publish(ctx: Context<'_>, (owner, channel): &Listener) {
-    ctx.publish(channel, owner, false);
 }

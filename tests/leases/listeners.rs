@@ -1,6 +1,7 @@
 //! The cost of many holds with NOTIFY.
 
 use super::memory::used;
+use crate::support::resp::Wire;
 use crate::support::{Client, Server, Transcript, eventually};
 use std::net::TcpListener;
 
@@ -50,6 +51,21 @@ fn owners_hear_of_a_flush_after_the_command_and_without_the_servers_cron() {
         listener:                                       -> [message, losses, bob]
         ",
     );
+}
+
+#[test]
+fn all_owners_hear_of_a_demotion_without_the_servers_cron() {
+    let server = Server::with(&["hz 1"]);
+    listen(&mut server.client());
+    let master = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = master.local_addr().expect("a port").port();
+    let mut subscriber = Wire::connect(server.port());
+    subscriber.send(b"SUBSCRIBE many\r\n").expect("the server listens");
+    subscriber.reply().expect("a subscription");
+    server.client().say(&format!("REPLICAOF 127.0.0.1 {port}"));
+    for _ in 0..LOCKS {
+        assert_eq!(subscriber.reply().expect("a message"), "[message, many, ann]");
+    }
 }
 
 #[test]
