@@ -60,3 +60,19 @@ fn requests_for_reports_stay_out_of_the_aof() {
     let aof = String::from_utf8_lossy(&files.collect::<Vec<_>>()).into_owned();
     assert!(aof.contains("LOCK._GRANT") && !aof.contains("REPLCONF"), "{aof}");
 }
+
+/// The server aborts if a module propagates anything while writes are paused.
+#[test]
+fn a_master_asks_for_no_report_while_writes_are_paused() {
+    let mut server = Server::with(&SETTINGS);
+    let _replica = replica_of(&server, &SETTINGS);
+    let mut master = server.client();
+    end_doubt(&mut master);
+    granted(&mut master, "k", "alice");
+    let mut bob = Waiter::joins(&server, &mut master, "LOCK.ACQUIRE k bob 60000 BLOCK 0");
+    for line in ["MULTI", "LOCK.RELEASE k alice", "CLIENT PAUSE 60000 WRITE", "EXEC"] {
+        master.say(line);
+    }
+    bob.answer();
+    server.assert_healthy();
+}
