@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// The maximum number of locks that one call of [`run`] releases because a lease has expired, and
 /// because a connection has closed.
-pub const MAX_EXPIRED: usize = 512;
+const MAX_EXPIRED: usize = 512;
 /// The maximum number of timed-out waits that one call of [`run`] ends.
 const MAX_TIMED_OUT: usize = 256;
 /// The maximum number of wait queues in which one call of [`run`] grants locks.
@@ -80,14 +80,14 @@ fn work(ctx: Context<'_>, now: Now) -> bool {
         return has_to_reclaim;
     }
     confirm::ask(ctx);
-    apply(ctx, now, Event::Expire { max: MAX_EXPIRED });
+    apply(ctx, now, Event::Expire(MAX_EXPIRED));
     grant_next(ctx, now) || has_to_reclaim
 }
 
 /// Frees some flushed locks. Returns whether more are left. The rest cannot wait for [`cron`],
 /// because an owner hears of a flush only when its lock is freed.
 fn reclaim(ctx: Context<'_>, now: Now) -> bool {
-    apply(ctx, now, Event::Reclaim { max: MAX_RECLAIMED });
+    apply(ctx, now, Event::Reclaim(MAX_RECLAIMED));
     state::read(|engine| engine.has_to_reclaim())
 }
 
@@ -143,7 +143,7 @@ fn grant_keys(ctx: Context<'_>, now: Now, db: u32, names: &[Name<'_>]) {
             }
         }
     }
-    let Ok(output) = state::step(now, Event::GrantNext { keys: &keys }) else { return };
+    let Ok(output) = state::step(now, Event::GrantNext(&keys)) else { return };
     if names.len() > 1 {
         // Close the keys, because `carry_out` opens each key again, and can free its value.
         opened.clear();
@@ -204,7 +204,7 @@ pub fn cron() {
         state::request_work();
     }
     let is_waiting = state::read(|engine| {
-        engine.has_departures() || engine.has_ready() || engine.has_ended_connections()
+        engine.has_departures() || engine.has_ready() || engine.has_leftovers()
     });
     if is_waiting {
         state::request_work();

@@ -117,7 +117,7 @@ impl Value for Handle {
             // older than the latest promotion, so ignore its generation number.
             record.generation = state::read(|engine| engine.tokens().generation());
             let at = KeyRef { db, key: &key, lock };
-            let output = state::step(now, Event::ApplyGrant { at, record: &record }).ok()?;
+            let output = state::step(now, Event::ApplyGrant(at, &record)).ok()?;
             lock = output.effects.iter().find_map(Effect::lock).or(lock);
         }
         value(lock.unwrap_or(LockId::DEAD))

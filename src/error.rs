@@ -4,10 +4,11 @@
 //! an error, the reply begins with that text. Error texts do not repeat client input, with three
 //! exceptions: tokens, unknown arguments, and the owners and keys in a DEADLOCK error.
 
-use redis_lock_core::{Bytes, MAX_OWNER, Millis, Mode, Refusal, Token, Unavailable};
+use redis_lock_core::{Bytes, MAX_OWNER, Millis, Mode, Refusal, Token, Unavailable, Unconfirmed};
 use std::fmt::{self, Display, Formatter};
 
-/// The reason why a command was refused. A refused command has changed nothing.
+/// The reason why a command was refused. A refused command has changed nothing, except as
+/// [`Unconfirmed`] says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// The number of arguments is wrong. Contains the command name.
@@ -67,6 +68,8 @@ pub enum Error {
     Stale(Token),
     /// The engine refused the request.
     Refused(Refusal),
+    /// The server does not let a subscriber wait for a replica, but the engine has applied the request.
+    Subscribed(Unconfirmed),
     /// The value of the key is not a lock.
     WrongType,
     /// The server is a replica, and replicas accept no writes.
@@ -137,6 +140,12 @@ impl Display for Error {
                 write!(f, "STALE token {} is not live: the command was not run", token.get())
             }
             Self::Refused(refusal) => refused(refusal, f),
+            Self::Subscribed(it) => write!(
+                f,
+                "ERR redislock.confirm-grants waits for a replica, which this server does not allow \
+                 on a subscribed connection: {}",
+                outcome(*it)
+            ),
             Self::WrongType => {
                 f.write_str("WRONGTYPE Operation against a key holding the wrong kind of value")
             }
@@ -178,12 +187,9 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
             )
         }
         Refusal::RaiseShared => f.write_str("ERR RAISE needs an exclusive hold"),
-        Refusal::Unconfirmed { is_new: true } => {
-            f.write_str("NOREPLICAS no replica has confirmed the lock in time: you do not hold it")
+        Refusal::Unconfirmed(it) => {
+            write!(f, "NOREPLICAS no replica has confirmed the change in time: {}", outcome(*it))
         }
-        Refusal::Unconfirmed { is_new: false } => f.write_str(
-            "NOREPLICAS no replica has confirmed the new lease in time: the old lease still counts",
-        ),
         Refusal::CannotWait => f.write_str(
             "ERR redislock.confirm-grants waits for a replica, which is impossible in a transaction, \
              a script or a module",
@@ -199,6 +205,18 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
             "UNBLOCKED force unblock from blocking operation, instance state changed \
              (master -> replica?)",
         ),
+    }
+}
+
+/// Returns what holds for the owner after a change that no replica has confirmed.
+fn outcome(unconfirmed: Unconfirmed) -> &'static str {
+    match unconfirmed {
+        Unconfirmed::Grant => "you do not hold it, unless an earlier request has given it to you",
+        Unconfirmed::Lease => "the old lease still counts",
+        Unconfirmed::ExactLease => "the shorter of the old and the new lease counts",
+        Unconfirmed::Token => {
+            "the old lease still counts, but the token may have risen: repeat the request to learn it"
+        }
     }
 }
 

@@ -83,7 +83,7 @@ fn forget_last_master() {
 /// Frees the memory of all flushed locks, without counting them in the stats. `before_sleep` cannot
 /// free this memory, because it does not run while the server loads an AOF.
 fn reclaim_uncounted() {
-    let event = Event::Reclaim { max: before_sleep::MAX_RECLAIMED };
+    let event = Event::Reclaim(before_sleep::MAX_RECLAIMED);
     while state::read(|engine| engine.has_to_reclaim())
         && let Ok(output) = state::step(state::now(), event)
     {

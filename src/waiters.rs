@@ -3,12 +3,13 @@
 //! The engine identifies a blocked client by its client ID, but the server's API identifies it by a
 //! handle.
 
+use crate::error::Error;
 use crate::reply;
 use crate::server::blocked::BlockedClient;
 use crate::server::global::Global;
 use crate::server::{Context, Reply};
 use crate::state;
-use redis_lock_core::{ClientId, Event, Refusal, Reply as EngineReply};
+use redis_lock_core::{ClientId, Effect, Event, Refusal, Reply as EngineReply};
 use std::collections::BTreeMap;
 
 struct Waiters {
@@ -23,26 +24,26 @@ struct Waiters {
 static WAITERS: Global<Waiters> =
     Global::new(Waiters { blocked: BTreeMap::new(), abandoned: Vec::new(), refusal: None });
 
-/// Returns the client of the current command, or `None` if it cannot wait for a reply, for example
-/// in a transaction or a script.
-pub fn client_that_can_wait(ctx: Context<'_>) -> Option<ClientId> {
-    ClientId::new(ctx.client_id()).filter(|_| ctx.flags().can_block())
+/// Returns the client of the current command if it may have to wait, for the lock or for a replica.
+/// Returns `None` if it cannot wait, for example in a transaction or a script.
+pub fn client_that_may_wait(ctx: Context<'_>, has_block: bool) -> Option<ClientId> {
+    let may_wait = has_block || state::read(|engine| engine.settings().confirm_grants);
+    (may_wait && ctx.flags().can_block()).then(|| ClientId::new(ctx.client_id()))?
 }
 
-/// If the engine sends the reply later, blocks the current client until the module calls
-/// [`answer`]. Some servers refuse to block a connection that has subscribed to a channel. Then the
-/// reply is nil, or an error if the client did not ask to wait.
-pub fn block_if_needed(ctx: Context<'_>, client: Option<ClientId>, reply: &mut EngineReply) {
-    let Some(client) = client.filter(|_| *reply == EngineReply::Blocked) else { return };
+/// Blocks the current client until the module calls [`answer`]. Some servers refuse to block a
+/// connection that has subscribed to a channel. Then the wait ends at once.
+pub fn block(ctx: Context<'_>) -> Result<EngineReply, Error> {
+    let client = ClientId::new(ctx.client_id()).ok_or(Error::NoConnection)?;
     if let Some(blocked) = ctx.block(wait_ended) {
         WAITERS.with(|waiters| waiters.abandoned.extend(waiters.blocked.insert(client, blocked)));
-    } else {
-        state::note(Event::WaitEnded(client));
-        let must_wait = state::read(|engine| engine.settings().confirm_grants);
-        *reply = match must_wait {
-            true => EngineReply::Refused(Refusal::CannotWait),
-            false => EngineReply::Nil,
-        };
+        return Ok(EngineReply::Blocked);
+    }
+    match state::step(state::now(), Event::WaitEnded(client))?.effects.pop() {
+        Some(Effect::Reply { reply: EngineReply::Refused(Refusal::Unconfirmed(it)), .. }) => {
+            Err(Error::Subscribed(it))
+        }
+        _ => Ok(EngineReply::Nil),
     }
 }
 
@@ -78,19 +79,19 @@ pub fn client_closed(ctx: Context<'_>, client: ClientId) {
     {
         state::note(Event::Written(Some(client)));
     }
-    abandon(client);
-    state::note(Event::Closed(client));
+    abandon(client, Event::Closed(client));
 }
 
 /// Ends the wait of a client whose connection closed, or that received an error from the server.
 fn wait_ended(client: u64) {
     if let Some(client) = ClientId::new(client) {
-        abandon(client);
-        state::note(Event::WaitEnded(client));
+        abandon(client, Event::WaitEnded(client));
     }
 }
 
-fn abandon(client: ClientId) {
+/// Tells the engine that a client no longer waits. The engine's reply has no receiver.
+fn abandon(client: ClientId, event: Event<'_>) {
+    drop(state::step(state::now(), event));
     let is_abandoned = WAITERS.with(|waiters| {
         waiters.abandoned.extend(waiters.blocked.remove(&client));
         !waiters.abandoned.is_empty()

@@ -3,8 +3,8 @@
 mod support;
 
 use redis_lock_core::{
-    BootTime, ClientId, Effect, Event, HoldSpec, Millis, Mode, Now, Reply, Settings, Terms,
-    Unavailable, Wait, WallTime,
+    Acquire, BootTime, ClientId, Effect, Event, HoldSpec, Millis, Mode, Now, Release, Reply,
+    Settings, Terms, Unavailable, Wait, WallTime,
 };
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn client(id: u64) -> ClientId {
 }
 
 fn block(id: u64) -> Wait<'static> {
-    Wait::Block { client: client(id), until: None }
+    Wait::Block(client(id), None)
 }
 
 fn acquire(
@@ -47,7 +47,8 @@ fn acquire(
     let keys: Vec<_> = keys.iter().map(|key| server.at(0, key.as_bytes())).collect();
     let owner = owner.to_string();
     let (owner, raise) = (owner.as_bytes(), None);
-    let event = Event::Acquire { client: None, keys: &keys, owner, spec, raise, wait };
+    let client = if let Wait::Block(client, _) = wait { Some(client) } else { None };
+    let event = Event::Acquire(Acquire { client, keys: &keys, owner, spec, raise, wait });
     server.step(NOW, event).0
 }
 
@@ -59,7 +60,8 @@ fn hold(server: &mut Server, key: &str, owner: u64, spec: HoldSpec) {
 fn release(server: &mut Server, key: &str, owner: u64) -> Vec<Seen> {
     let keys = [server.at(0, key.as_bytes())];
     let owner = owner.to_string();
-    let event = Event::Release { keys: &keys, owner: owner.as_bytes(), token: None, cancel: None };
+    let event =
+        Event::Release(Release { keys: &keys, owner: owner.as_bytes(), token: None, cancel: None });
     server.step(NOW, event).1
 }
 
@@ -190,7 +192,8 @@ fn thousands_of_replies_in_one_iteration_are_handled_quickly() {
         }
         let _ = server.step(NOW, Event::Written(None));
     });
-    assert!(clients.iter().all(|&client| !server.engine.has_last_wait(client)));
+    clients.iter().for_each(|&client| drop(server.step(NOW, Event::Closed(client))));
+    assert!(!server.engine.has_leftovers(), "a token counts as lost");
 }
 
 /// Returns `spec`, bound to a connection.

@@ -8,8 +8,8 @@
 mod support;
 
 use redis_lock_core::{
-    BootTime, ClientId, Event, HoldSpec, Millis, Now, Reply, Settings, StoredTokens, Terms, Wait,
-    WallTime,
+    Acquire, BootTime, ClientId, Event, Extend, HoldSpec, Millis, Now, Release, Reply, Settings,
+    StoredTokens, Terms, Wait, WallTime,
 };
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use support::server::Server;
@@ -32,7 +32,9 @@ fn acquire(
     let spec = HoldSpec { ttl: Millis::new(ttl_ms), terms: Terms { session, ..Terms::USUAL } };
     let keys = [server.at(0, KEY)];
     let (raise, wait) = (None, Wait::No);
-    server.step(now, Event::Acquire { client: None, keys: &keys, owner, spec, raise, wait }).0
+    server
+        .step(now, Event::Acquire(Acquire { client: None, keys: &keys, owner, spec, raise, wait }))
+        .0
 }
 
 /// One of the rules that make fencing tokens increase.
@@ -102,8 +104,12 @@ impl TokenModel {
                     let is_in_time = since_promotion.is_none_or(|since| since < 15_000);
                     issued.push(Issued { token: token.get(), by_new, is_in_time });
                     let keys = [server.at(0, KEY)];
-                    let event =
-                        Event::Release { keys: &keys, owner: b"ann", token: None, cancel: None };
+                    let event = Event::Release(Release {
+                        keys: &keys,
+                        owner: b"ann",
+                        token: None,
+                        cancel: None,
+                    });
                     let _ = server.step(at(ms), event);
                 }
                 Step::Cut => is_connected = false,
@@ -385,14 +391,15 @@ impl HolderModel {
                     let server = &mut servers[side as usize];
                     let keys = [server.at(0, KEY)];
                     let (owner_name, ttl) = (name(owner), Millis::new(TTL_MS));
-                    let event = Event::Extend {
+                    let event = Event::Extend(Extend {
                         client: None,
                         keys: &keys,
                         owner: owner_name,
                         ttl,
                         token: None,
                         is_exact: false,
-                    };
+                        raise: None,
+                    });
                     if server.step(at(ms), event).0 == Reply::Yes {
                         view.beliefs[owner as usize] = ms + TTL_MS;
                     }

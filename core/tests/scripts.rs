@@ -7,8 +7,9 @@
 mod support;
 
 use redis_lock_core::{
-    BootTime, Bytes, ClientId, Effect, EndReason, Event, Hold, HoldSpec, KeyRef, Millis, Mode, Now,
-    Refusal, Reply, Settings, Stage, Terms, Token, Unavailable, Wait, WallTime,
+    Acquire, BootTime, Bytes, ClientId, Effect, EndReason, Event, Extend, Hold, HoldSpec, KeyRef,
+    Millis, Mode, Now, Refusal, Release, Reply, Settings, Stage, Terms, Token, Unavailable,
+    Unconfirmed, Wait, WallTime,
 };
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -63,6 +64,8 @@ struct Scene {
     /// Clients that waited for a lock and were granted it, but have not read the reply yet.
     undelivered: BTreeSet<ClientId>,
     settings: Settings,
+    /// The replication offset: the number of lines so far.
+    offset: u64,
     output: String,
 }
 
@@ -75,6 +78,7 @@ impl Scene {
             is_connected: true,
             undelivered: BTreeSet::new(),
             settings: Settings::default(),
+            offset: 0,
             output: String::new(),
         };
         scene.master.start(scene.now);
@@ -114,13 +118,20 @@ impl Scene {
                 self.execute(Command::Rename(from, to));
             }
             ["server:", "FLUSHALL"] => self.execute(Command::Flush(None)),
-            ["server:", "CONFIG", "SET", "quarantine", value] => {
-                self.settings.quarantine = value == "yes";
+            ["server:", "CONFIG", "SET", name, value] => {
+                *match name {
+                    "quarantine" => &mut self.settings.quarantine,
+                    "replicate-queue" => &mut self.settings.replicate_queue,
+                    "confirm-grants" => &mut self.settings.confirm_grants,
+                    _ => panic!("unknown setting: {name}"),
+                } = value == "yes";
                 let _ = self.master.step(self.now, Event::Configure(self.settings));
             }
-            ["server:", "CONFIG", "SET", "replicate-queue", value] => {
-                self.settings.replicate_queue = value == "yes";
-                let _ = self.master.step(self.now, Event::Configure(self.settings));
+            ["server:", "CLIENT", "PAUSE"] => self.master.is_paused = true,
+            ["server:", "CLIENT", "UNPAUSE"] => self.master.is_paused = false,
+            ["the", "replica", "reports"] => self.report(self.offset),
+            ["the", "replica", "reports", "all", "but", "the", "last", "line"] => {
+                self.report(self.offset - 1);
             }
             ["the", "server", "stalls", "until", time, "ms"] => {
                 self.now = at(number(time));
@@ -153,6 +164,8 @@ impl Scene {
             ["show", key, "on", "the", "replica"] => self.say(&shown(self.now, &self.replica, key)),
             _ => panic!("unknown line: {line}"),
         }
+        self.offset += 1;
+        self.report(0);
         self.work();
         for command in std::mem::take(&mut self.master.sent) {
             if self.is_connected {
@@ -164,12 +177,23 @@ impl Scene {
     /// Ends expired leases, grants free locks and times out waiters on the master.
     fn work(&mut self) {
         let (now, master) = (self.now, &mut self.master);
-        let mut all = all_of(|| master.expire(now, 10));
-        all.extend(all_of(|| master.grant_next(now)));
+        let write = |master: &mut Server| {
+            let mut all = all_of(|| master.expire(now, 10));
+            all.extend(all_of(|| master.grant_next(now)));
+            all
+        };
+        let mut all = if master.is_paused { Vec::new() } else { write(master) };
         all.extend(all_of(|| master.time_out(now, 10)));
-        all.extend(all_of(|| master.grant_next(now)));
+        all.extend(if master.is_paused { Vec::new() } else { write(master) });
         master.turn(now);
         self.tell(&all);
+    }
+
+    /// Tells the master up to which line of the script its replica has the changes.
+    fn report(&mut self, confirmed: u64) {
+        let event = Event::Report { offset: self.offset, replicas: &[(1, confirmed)] };
+        let (_, effects) = self.master.step(self.now, event);
+        self.tell(&effects);
     }
 
     fn execute(&mut self, command: Command) {
@@ -190,7 +214,7 @@ impl Scene {
         if has_read {
             self.deliver(client);
         } else {
-            assert!(self.undelivered.remove(&client), "this client has no reply to lose");
+            self.undelivered.remove(&client);
         }
         let _ = self.master.step(self.now, Event::Closed(client));
     }
@@ -236,7 +260,7 @@ impl Scene {
         let owner = rest.first().map_or(&b""[..], |owner| owner.as_bytes());
         let ttl = Millis::new(rest.get(1).and_then(|ttl| ttl.parse().ok()).unwrap_or(0));
         let event = match name {
-            "ACQUIRE" => Event::Acquire {
+            "ACQUIRE" => Event::Acquire(Acquire {
                 client: Some(client),
                 keys: &keys,
                 owner,
@@ -257,26 +281,21 @@ impl Scene {
                 wait: match (time("BLOCK"), time("QUEUE")) {
                     (Some(timeout), _) => {
                         let until = (timeout > Millis::ZERO).then(|| self.now.boot.after(timeout));
-                        Wait::Block { client, until }
+                        Wait::Block(client, until)
                     }
                     (_, Some(keep)) => Wait::Queue { keep, notify: None },
                     _ => Wait::No,
                 },
-            },
+            }),
             "RELEASE" => {
                 let (token, cancel) = (token("TOKEN"), time("CANCEL"));
-                Event::Release { keys: &keys, owner, token, cancel }
+                Event::Release(Release { keys: &keys, owner, token, cancel })
             }
-            "EXTEND" => match token("RAISE") {
-                Some(token) => {
-                    Event::Raise { client: Some(client), at: keys[0], owner, ttl, token }
-                }
-                None => {
-                    let is_exact = option("EXACT").is_some();
-                    let (client, token) = (Some(client), token("TOKEN"));
-                    Event::Extend { client, keys: &keys, owner, ttl, token, is_exact }
-                }
-            },
+            "EXTEND" => {
+                let (client, is_exact) = (Some(client), option("EXACT").is_some());
+                let (token, raise) = (token("TOKEN"), token("RAISE"));
+                Event::Extend(Extend { client, keys: &keys, owner, ttl, token, is_exact, raise })
+            }
             "FENCE" => {
                 let (engine, now) = (&self.master.engine, self.now.boot);
                 let reply = match rest.first().and_then(|token| Token::new(number(token))) {
@@ -417,8 +436,12 @@ fn error(refusal: &Refusal) -> String {
         Refusal::RaiseTooFar(largest) => format!("the largest token is {}", largest.get()),
         Refusal::RaiseShared => "only exclusive holds can be raised".into(),
         Refusal::NoTokens => "no tokens are left".into(),
-        Refusal::Unconfirmed { is_new: true } => "no replica has it, so it is not held".into(),
-        Refusal::Unconfirmed { is_new: false } => "no replica has it, the old lease counts".into(),
+        Refusal::Unconfirmed(Unconfirmed::Grant) => "unconfirmed, nothing is gained".into(),
+        Refusal::Unconfirmed(Unconfirmed::Lease) => "unconfirmed, the old lease counts".into(),
+        Refusal::Unconfirmed(Unconfirmed::ExactLease) => {
+            "unconfirmed, the shorter lease counts".into()
+        }
+        Refusal::Unconfirmed(Unconfirmed::Token) => "unconfirmed, ask again for the token".into(),
         Refusal::CannotWait => "it cannot wait for a replica".into(),
         Refusal::Unavailable(Unavailable::WrongType) => "the key is no lock".into(),
         Refusal::Unavailable(Unavailable::Moved) => "the key moved to another server".into(),

@@ -1,16 +1,14 @@
 //! `LOCK.ACQUIRE` and `LOCK.MACQUIRE`
 
 use super::arguments::{Arguments, KEY, KEYS, NOTIFY, NUMKEYS, OWNER, TTL};
-use super::dispatch::{check_channel, have_one_slot, open_to_change};
-use crate::before_sleep::MAX_EXPIRED;
-use crate::effects::{self, Origin};
+use super::dispatch::{self, check_channel, have_one_slot, open_to_change};
 use crate::error::Error;
 use crate::server::api::OwnedName;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{listeners, reply, state, stats, waiters};
+use crate::{reply, state, stats, waiters};
 use redis_lock_core::{
-    ClientId, Effect, Event, HoldSpec, Millis, Mode, Refusal, Reply as EngineReply, Terms, Token,
+    Acquire, ClientId, Event, HoldSpec, Millis, Mode, Refusal, Reply as EngineReply, Terms, Token,
     Wait,
 };
 
@@ -121,50 +119,24 @@ fn acquire<'call>(
             return Err(Error::ChannelSlot);
         }
     }
-    let can_wait =
-        options.block.is_some() || state::read(|engine| engine.settings().confirm_grants);
-    let client = if can_wait { waiters::client_that_can_wait(ctx) } else { None };
-    client.into_iter().for_each(|client| end_last_wait(ctx, client));
+    let client = waiters::client_that_may_wait(ctx, options.block.is_some());
     let target = open_to_change(ctx, names)?;
     let now = state::now();
     let wait = match (options.block, options.queue, client) {
         (_, Some(keep), _) => Wait::Queue { keep, notify: options.notify.map(Name::bytes) },
         (Some(timeout), _, Some(client)) => {
-            let until = (timeout > Millis::ZERO).then(|| now.boot.after(timeout));
-            Wait::Block { client, until }
+            Wait::Block(client, (timeout > Millis::ZERO).then(|| now.boot.after(timeout)))
         }
         // Clients cannot wait in MULTI or in scripts, so the BLOCK option has no effect there.
         _ => Wait::No,
     };
     let spec = HoldSpec { ttl, terms: options.terms };
-    let raise = options.raise;
-    let event = Event::Acquire { client, keys: &target.keys, owner, spec, raise, wait };
-    // Block the client before `carry_out` runs, because the effects may include the reply to the
-    // client.
-    let mut output = state::step(now, event)?;
-    stats::count_request(&output.reply);
-    let mut reply = std::mem::replace(&mut output.reply, EngineReply::Nil);
-    waiters::block_if_needed(ctx, client, &mut reply);
+    let request = Acquire { client, keys: &target.keys, owner, spec, raise: options.raise, wait };
+    let listener = options.notify.map(|channel| (owner, channel));
+    let mut reply = dispatch::run(ctx, now, &target, Event::Acquire(request), listener)?;
+    stats::count_request(&reply);
     if let EngineReply::Refused(Refusal::Deadlock(cycle)) = &mut reply {
-        cycle.retain(|(owner, key)| {
-            super::dispatch::may_see_wait(ctx, owner, OwnedName::new(key).name())
-        });
+        cycle.retain(|(owner, key)| dispatch::may_see_wait(ctx, owner, OwnedName::new(key).name()));
     }
-    if let Some(channel) = options.notify {
-        listeners::add(output.effects.iter().filter_map(Effect::lock), owner, channel.bytes());
-    }
-    effects::carry_out(ctx, now, target.opened(), output, Origin::Here);
     Ok(reply::to_client(reply))
-}
-
-/// Ends what the last wait of a connection has left behind, before the connection waits again. The
-/// server can end a wait and run the client's next command before `before_sleep` runs.
-fn end_last_wait(ctx: Context<'_>, client: ClientId) {
-    if state::read(|engine| engine.has_last_wait(client)) {
-        // The client has received its last token, because it sends a new command.
-        state::note(Event::Written(Some(client)));
-        let db = ctx.db();
-        effects::apply(ctx, state::now(), Event::Expire { max: MAX_EXPIRED });
-        ctx.select_db(db);
-    }
 }

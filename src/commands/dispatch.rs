@@ -6,12 +6,11 @@ use crate::data_type::lock_under;
 use crate::effects::{self, Origin};
 use crate::error::Error;
 use crate::features::cluster::slot_of;
-use crate::reply;
 use crate::server::api::{Access, OtherType};
 use crate::server::call::Permission;
 use crate::server::{Context, Key, Name, Reply};
-use crate::{state, waiters};
-use redis_lock_core::{ClientId, Event, KeyRef, Now, Reply as EngineReply};
+use crate::{listeners, state, waiters};
+use redis_lock_core::{Effect, Event, KeyRef, Now, Reply as EngineReply};
 use smallvec::SmallVec;
 
 /// The keys of a command.
@@ -114,19 +113,29 @@ pub fn open_to_change<'call>(
     Ok(target)
 }
 
-/// Sends an event to the engine, carries out the effects, and returns the reply for the client.
+/// Sends a request to the engine, carries out the effects, and returns the reply. `listener` is the
+/// owner and its channel, if the request has the option NOTIFY.
 pub fn run(
     ctx: Context<'_>,
     now: Now,
     target: &Target<'_>,
-    client: Option<ClientId>,
     event: Event<'_>,
-) -> Result<Reply, Error> {
+    listener: Option<(&[u8], Name<'_>)>,
+) -> Result<EngineReply, Error> {
     let mut output = state::step(now, event)?;
-    let mut reply = std::mem::replace(&mut output.reply, EngineReply::Nil);
-    waiters::block_if_needed(ctx, client, &mut reply);
+    // Block the client before `carry_out` runs, because the effects may include its reply.
+    let reply = match std::mem::replace(&mut output.reply, EngineReply::Nil) {
+        EngineReply::Blocked => waiters::block(ctx),
+        reply => Ok(reply),
+    };
+    let granted: Option<SmallVec<[_; 1]>> =
+        listener.map(|_| output.effects.iter().filter_map(Effect::lock).collect());
     effects::carry_out(ctx, now, target.opened(), output, Origin::Here);
-    Ok(reply::to_client(reply))
+    // The request may have ended an earlier hold of the owner, which must not take the channel along.
+    if let Some(((owner, channel), locks)) = listener.zip(granted) {
+        listeners::add(locks.into_iter(), owner, channel.bytes());
+    }
+    reply
 }
 
 /// Returns whether a DEADLOCK error may tell the client that `owner` waits for `key`. The client must

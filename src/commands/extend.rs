@@ -7,8 +7,8 @@ use super::dispatch;
 use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{listeners, state, waiters};
-use redis_lock_core::{Event, Token};
+use crate::{reply, state, waiters};
+use redis_lock_core::{Event, Extend, Token};
 
 const EXACT: Arg = Arg::option(c"EXACT", c"exact", ArgKind::Flag);
 
@@ -99,15 +99,8 @@ fn extend(
     notify.map_or(Ok(()), |channel| dispatch::check_channel(ctx, channel))?;
     let target = dispatch::open_to_change(ctx, names)?;
     reject_token_as_owner(&target.keys, owner)?;
-    let can_wait = state::read(|engine| engine.settings().confirm_grants);
-    let client = if can_wait { waiters::client_that_can_wait(ctx) } else { None };
-    let event = match raise {
-        Some(token) => Event::Raise { client, at: target.keys[0], owner, ttl, token },
-        None => Event::Extend { client, keys: &target.keys, owner, ttl, token, is_exact },
-    };
-    let reply = dispatch::run(ctx, state::now(), &target, client, event)?;
-    if let Some(channel) = notify {
-        listeners::add(target.keys.iter().filter_map(|at| at.lock), owner, channel.bytes());
-    }
-    Ok(reply)
+    let (client, keys) = (waiters::client_that_may_wait(ctx, false), &target.keys);
+    let event = Event::Extend(Extend { client, keys, owner, ttl, token, is_exact, raise });
+    let listener = notify.map(|channel| (owner, channel));
+    dispatch::run(ctx, state::now(), &target, event, listener).map(reply::to_client)
 }

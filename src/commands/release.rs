@@ -5,8 +5,8 @@ use super::dispatch;
 use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::state;
-use redis_lock_core::{Event, Millis};
+use crate::{reply, state};
+use redis_lock_core::{Event, Millis, Release};
 
 const CANCEL: Arg = Arg::option(c"CANCEL", c"cancel-ms", ArgKind::Integer).shown_as(c"ms");
 
@@ -55,6 +55,6 @@ fn release(ctx: Context<'_>, names: &[Name<'_>], args: &mut Arguments<'_>) -> Re
     }
     let target = dispatch::open_to_change(ctx, names)?;
     reject_token_as_owner(&target.keys, owner)?;
-    let event = Event::Release { keys: &target.keys, owner, token, cancel };
-    dispatch::run(ctx, state::now(), &target, None, event)
+    let event = Event::Release(Release { keys: &target.keys, owner, token, cancel });
+    dispatch::run(ctx, state::now(), &target, event, None).map(reply::to_client)
 }

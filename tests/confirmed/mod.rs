@@ -4,6 +4,7 @@
 mod answers;
 mod promise;
 mod promotions;
+mod refusals;
 mod threads;
 
 use crate::support::{Client, Server, eventually, replica_of};

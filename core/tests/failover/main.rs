@@ -1,7 +1,7 @@
 //! Model checking of `redislock.confirm-grants`: tries every short sequence of grants, promotions,
 //! crashes and resynchronizations on three servers. No lock may have two holders.
 //!
-//! The servers of the model decide with the code of the engine, `core/src/doubt.rs`. For each part
+//! The servers of the model decide with the code of the engine, `core/src/failover/doubt.rs`. For each part
 //! of the protocol, a test drops the part and finds a sequence that leads to two holders.
 //!
 //! ```sh
@@ -23,7 +23,7 @@
 //! cluster slots.
 
 mod canonical;
-#[path = "../../src/doubt.rs"]
+#[path = "../../src/failover/doubt.rs"]
 mod doubt;
 mod rules;
 mod search;

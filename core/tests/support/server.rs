@@ -42,6 +42,8 @@ pub struct Server {
     pub keys: BTreeMap<Key, LockId>,
     /// The commands that have not been delivered to the replicas yet.
     pub sent: Vec<Command>,
+    /// Whether writes are paused.
+    pub is_paused: bool,
     last_turn: Option<BootTime>,
     /// The time at which the server last recovered from a stall of more than two seconds.
     stall_end: Option<BootTime>,
@@ -79,9 +81,9 @@ impl Server {
         let is_followed = matches!(
             event,
             Event::Unlinked(_)
-                | Event::Reclaim { .. }
-                | Event::ApplyGrant { .. }
-                | Event::ApplyEnd { .. }
+                | Event::Reclaim(..)
+                | Event::ApplyGrant(..)
+                | Event::ApplyEnd(..)
                 | Event::ApplyQueue(_)
         );
         let output = self.engine.step(now, event);
@@ -168,7 +170,7 @@ impl Server {
     /// have left the wait queues. Returns `None` if there is nothing to do.
     pub fn expire(&mut self, now: Now, max: usize) -> Option<Vec<Seen>> {
         let is_due = self.engine.next_lease_timer().is_some_and(|it| it <= now.boot);
-        (is_due || self.engine.has_departures()).then(|| self.step(now, Event::Expire { max }).1)
+        (is_due || self.engine.has_departures()).then(|| self.step(now, Event::Expire(max)).1)
     }
 
     /// Grants free locks to the next waiter of one wait queue. Returns `None` if no waiter can be
@@ -180,19 +182,20 @@ impl Server {
         let queue = self.engine.ready_queues(0).next()?;
         let (db, names) = self.engine.head_keys(queue).expect("a queue has a first waiter");
         let keys: Vec<KeyRef<'_>> = names.iter().map(|key| self.at(db, key)).collect();
-        Some(self.step(now, Event::GrantNext { keys: &keys }).1)
+        Some(self.step(now, Event::GrantNext(&keys)).1)
     }
 
     /// Ends waits that have timed out. Returns `None` if no wait has timed out.
     pub fn time_out(&mut self, now: Now, max: usize) -> Option<Vec<Seen>> {
+        let is_paused = self.is_paused;
         let is_due = self.engine.next_wait_timer().is_some_and(|it| it <= now.boot);
-        is_due.then(|| self.step(now, Event::TimeOut { max, is_paused: false }).1)
+        is_due.then(|| self.step(now, Event::TimeOut { max, is_paused }).1)
     }
 
     /// Frees the memory of locks that FLUSHDB or FLUSHALL removed. Returns `None` if there are
     /// none.
     pub fn reclaim(&mut self, now: Now, max: u32) -> Option<Vec<Seen>> {
-        self.engine.has_to_reclaim().then(|| self.step(now, Event::Reclaim { max }).1)
+        self.engine.has_to_reclaim().then(|| self.step(now, Event::Reclaim(max)).1)
     }
 
     /// Runs a write command from a client or from the master.
@@ -202,11 +205,11 @@ impl Server {
             Command::Grant(key, record) => {
                 let record = Record::decode(record, now.boot).expect("the record is valid");
                 let at = KeyRef { db: key.0, key: &key.1, lock: self.keys.get(key).copied() };
-                self.step(now, Event::ApplyGrant { at, record: &record }).1
+                self.step(now, Event::ApplyGrant(at, &record)).1
             }
             Command::End(key, token) => {
                 let at = KeyRef { db: key.0, key: &key.1, lock: self.keys.get(key).copied() };
-                self.step(now, Event::ApplyEnd { at, token: *token }).1
+                self.step(now, Event::ApplyEnd(at, *token)).1
             }
             Command::Queue(record) => {
                 let (reply, effects) = self.step(now, Event::ApplyQueue(record));
@@ -283,15 +286,6 @@ pub fn all_of(mut step: impl FnMut() -> Option<Vec<Seen>>) -> Vec<Seen> {
 /// Returns the key of an event that has exactly one key. If an event has only one key, the engine
 /// does not name the key in the effects.
 fn only_key(event: &Event<'_>) -> Option<Key> {
-    let at = match event {
-        Event::Acquire { keys: [at], .. }
-        | Event::Release { keys: [at], .. }
-        | Event::Extend { keys: [at], .. }
-        | Event::GrantNext { keys: [at] }
-        | Event::Raise { at, .. }
-        | Event::ApplyGrant { at, .. }
-        | Event::ApplyEnd { at, .. } => at,
-        _ => return None,
-    };
+    let [at] = event.keys()? else { return None };
     Some((at.db, at.key.into()))
 }

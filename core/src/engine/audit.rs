@@ -1,0 +1,64 @@
+//! Invariants. Debug builds check each step, and tests also check the whole state.
+
+use super::state::Engine;
+use crate::event::Event;
+use crate::formats::position::first_key;
+use crate::locks::hold::Hold;
+use crate::output::{Effect, EndReason, Reply, Unconfirmed};
+use crate::time::Now;
+use crate::waiting::connections::State;
+
+type Holds = Vec<Option<Hold>>;
+
+impl Engine {
+    /// Returns the owner's hold on each key of a request, unless the request may first clean up.
+    pub(super) fn own_holds(&self, now: Now, event: &Event<'_>) -> Holds {
+        let owner = event.request().map(|it| it.1).filter(|_| !self.has_leftovers());
+        let hold = |at| self.locks.under(at)?.live_hold(now.boot, owner?).cloned();
+        event.keys().unwrap_or_default().iter().map(hold).collect()
+    }
+
+    /// Panics if a step has broken a promise to the caller. `before` is from [`Engine::own_holds`].
+    pub(super) fn audit(&mut self, now: Now, event: &Event, reply: &Reply, mut before: Holds) {
+        let client = event.request().and_then(|it| it.0);
+        let mut keys = std::mem::take(&mut self.out.keys);
+        if *reply == Reply::Blocked {
+            assert!(client.is_some_and(|it| self.owed.insert(it)), "{client:?} waits twice");
+        }
+        for effect in &self.out.effects {
+            match effect {
+                Effect::Reply { client, .. } => assert!(self.owed.remove(client), "two replies"),
+                // The owner had waited for this lock, so its hold changed for another reason.
+                Effect::Ended { reason: EndReason::Replaced, .. } => before.clear(),
+                Effect::Queue(record) => keys.push(first_key(record).into()),
+                _ => {}
+            }
+        }
+        let waiting = self.connections.queued() + self.connections.withheld().len();
+        assert_eq!(self.owed.len(), waiting, "a connection gets no reply");
+        let is_own = |key: &[u8]| event.keys().is_none_or(|own| own.iter().any(|at| at.key == key));
+        assert!(keys.iter().all(|key| is_own(key)), "a command names other keys: {keys:?}");
+
+        let refusal = client.and_then(|client| self.refusal_of(client));
+        for pair in before.iter().zip(&self.own_holds(now, event)) {
+            let (Some(old), Some(new)) = pair else { continue };
+            let is_true = match refusal {
+                None => !matches!(reply, Reply::Refused(_)) || old == new,
+                Some(Unconfirmed::ExactLease) => old.token == new.token,
+                Some(Unconfirmed::Token) => old.until <= new.until,
+                Some(_) => old.token == new.token && old.until <= new.until,
+            };
+            assert!(is_true, "{reply:?} or {refusal:?} is false: {old:?} became {new:?}");
+        }
+    }
+
+    /// Panics if the state is inconsistent.
+    pub fn check_invariants(&self) {
+        self.locks.check_invariants();
+        let queued = self.connections.states().iter().filter_map(|(client, state)| match state {
+            State::Queued(waiter) => Some((*client, *waiter)),
+            _ => None,
+        });
+        assert_eq!(self.queues.check_invariants(), queued.collect(), "the states are wrong");
+    }
+}

@@ -1,0 +1,58 @@
+//! LOCK.EXTEND and LOCK.MEXTEND.
+
+use super::state::Engine;
+use crate::event::Extend;
+use crate::locks::hold::Mode;
+use crate::locks::table::{Keys, distinct};
+use crate::locks::token::Tokens;
+use crate::output::{Outcome, Refusal, Reply, Unconfirmed};
+use crate::time::Now;
+
+impl Engine {
+    pub(super) fn extend(&mut self, now: Now, request: &Extend<'_>) -> Outcome {
+        let request = Extend { client: self.confirming(request.client)?, ..*request };
+        if let Some(token) = request.raise {
+            let largest = Tokens::max_raise(now.wall);
+            let held = self.locks.live_hold(now.boot, &request.keys[0], request.owner);
+            if token > held.map_or(largest, |hold| hold.token.max(largest)) {
+                return Err(Refusal::RaiseTooFar(largest));
+            }
+        }
+        let mut keys = distinct(request.keys);
+        keys.iter_mut().for_each(|at| self.settle(now, at));
+        let reply = self.try_extend(now, &keys, &request);
+        self.finish(now, &mut keys, None);
+        reply
+    }
+
+    fn try_extend(&mut self, now: Now, keys: &Keys, request: &Extend) -> Outcome {
+        let &Extend { client, owner, ttl, token, is_exact, raise, .. } = request;
+        let mut raised = None;
+        for at in keys {
+            let hold = self.locks.live_hold(now.boot, at, owner);
+            let hold = hold.filter(|hold| token.is_none_or(|token| token == hold.token));
+            let Some((lock, hold)) = at.lock.zip(hold) else {
+                return Ok(if raise.is_some() { Reply::Nil } else { Reply::No });
+            };
+            self.may_renew(now, lock, hold)?;
+            if raise.is_some() && hold.mode() != Mode::EXCLUSIVE {
+                return Err(Refusal::RaiseShared);
+            }
+            raised = raise.map(|token| token.max(hold.token));
+        }
+        let until = now.boot.after(ttl);
+        for at in keys {
+            self.renew(now, at, owner, None, |hold| {
+                // A delayed duplicate of an earlier request must not shorten the lease.
+                hold.until = if is_exact { until } else { hold.until.max(until) };
+                hold.token = raised.unwrap_or(hold.token);
+            });
+        }
+        let replies = match raised {
+            Some(token) => (Reply::Token(token), Unconfirmed::Token),
+            None if is_exact => (Reply::Yes, Unconfirmed::ExactLease),
+            None => (Reply::Yes, Unconfirmed::Lease),
+        };
+        Ok(self.withhold(now, client, (keys, owner), replies))
+    }
+}

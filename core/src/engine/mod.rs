@@ -1,0 +1,23 @@
+//! The engine, which composes the other parts. Each file calls only the files below it:
+//!
+//! | file | content |
+//! |---|---|
+//! | `step` | passes an event to one of the files below; `audit` checks the result |
+//! | `acquire`, `extend`, `release` | the commands |
+//! | `background`, `roles` | expiry and deleted keys; start, promotion and demotion |
+//! | `wait`, `hand_over` | the way into a wait queue and out of it; the grant to the next waiter |
+//! | `replies` | withheld replies, and connections that end |
+//! | `state`, `info` | the parts; questions that change nothing |
+
+mod acquire;
+mod audit;
+mod background;
+mod extend;
+mod hand_over;
+pub(crate) mod info;
+mod release;
+mod replies;
+mod roles;
+pub(crate) mod state;
+mod step;
+mod wait;

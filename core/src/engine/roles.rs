@@ -1,0 +1,92 @@
+//! Start, promotion and demotion, and what a server takes from its master or its files.
+
+use super::state::Engine;
+use crate::failover::doubt::Doubt;
+use crate::failover::role::{JUMP_AT_PROMOTION, JUMP_AT_START, JUMP_IN_CLUSTER};
+use crate::formats::{position::Position, record::Record};
+use crate::locks::hold::{ClientId, Stage};
+use crate::locks::{table::KeyRef, token::StoredTokens};
+use crate::output::{Refusal, Reply, Unavailable};
+use crate::settings::Settings;
+use crate::time::{BootTime, Now};
+
+impl Engine {
+    pub(super) fn start(&mut self, now: Now) {
+        self.tokens.jump(now.wall, JUMP_AT_START);
+        self.role.is_master = true;
+        self.role.last_turn = Some(now);
+        self.role.stall = None;
+        self.queues.begin_copies(now.boot);
+    }
+
+    pub(super) fn promote(&mut self, now: Now, doubt_until: Option<BootTime>) {
+        let jump = if self.settings.is_cluster { JUMP_IN_CLUSTER } else { JUMP_AT_PROMOTION };
+        self.tokens.set_generation(self.tokens.generation() + 1);
+        self.tokens.jump(now.wall, jump);
+        self.role.is_master = true;
+        self.role.doubt_until = doubt_until;
+        if doubt_until.is_some() {
+            // The old master may have seen a client's connection close, and may have granted the
+            // client's lock to another owner.
+            self.locks.set_closed(ClientId::ELSEWHERE, true);
+        }
+        self.queues.begin_copies(now.boot);
+    }
+
+    /// Turns the server into a replica. Closed connections no longer end holds, because only a
+    /// master can end holds.
+    pub(super) fn demote(&mut self) {
+        self.role.is_master = false;
+        // This server may be promoted again before it learns the generation number of its new
+        // master.
+        self.tokens.set_generation(self.tokens.generation() + 1);
+        self.role.quarantine_until = None;
+        self.role.doubt_until = None;
+        self.locks.disown_sessions();
+        self.queues.become_copies();
+        for client in self.connections.states().keys().copied().collect::<Vec<_>>() {
+            self.reply(client, Reply::Refused(Refusal::Unavailable(Unavailable::Demoted)));
+        }
+        (self.connections.undelivered, self.cancelled, self.told) = Default::default();
+    }
+
+    /// Changes the settings. Switching `redislock.confirm-grants` on or off ends a doubt.
+    pub(super) fn configure(&mut self, settings: Settings) {
+        if self.settings.confirm_grants != settings.confirm_grants {
+            self.doubt = Doubt::default();
+            self.queues.mark_all_ready();
+        }
+        self.settings = settings;
+    }
+
+    pub(super) fn set_quarantine(&mut self, until: Option<BootTime>) {
+        self.role.quarantine_until = until;
+        if until.is_none() {
+            self.role.doubt_until = None;
+            self.locks.set_closed(ClientId::ELSEWHERE, false);
+        }
+    }
+
+    pub(super) fn apply_grant(&mut self, at: KeyRef<'_>, Record { hold, generation }: &Record) {
+        self.tokens.observe(at.key, hold.token);
+        if !self.role.is_master {
+            self.tokens.set_generation(*generation);
+        }
+        if self.locks.apply_grant(at, hold, &mut self.out) && hold.stage() == Stage::Live {
+            self.queues.end_copy(&at, &hold.owner);
+        }
+    }
+
+    pub(super) fn apply_queue(&mut self, now: Now, record: &[u8]) -> Reply {
+        let Some(position) = Position::decode(record) else { return Reply::No };
+        self.queues.apply(now.boot, &position);
+        Reply::Yes
+    }
+
+    pub(super) fn load_tokens(&mut self, stored: StoredTokens) {
+        self.tokens.load(stored);
+        if !self.role.is_master {
+            self.queues = Default::default();
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The only way to change the engine.
+
+use super::state::Engine;
+use crate::event::Event;
+use crate::output::{Effect, Output, Reply};
+use crate::time::Now;
+
+impl Engine {
+    /// Applies one event. Only this function changes locks and wait queues.
+    pub fn step(&mut self, now: Now, event: Event<'_>) -> Output {
+        self.out.names_keys = event.keys().is_none_or(|keys| keys.len() != 1);
+        event.request().and_then(|it| it.0).into_iter().for_each(|it| self.receive(it));
+        let before = cfg!(debug_assertions).then(|| self.own_holds(now, &event));
+        let reply = self.apply(now, &event);
+        before.into_iter().for_each(|before| self.audit(now, &event, &reply, before));
+        if !self.told.is_empty() {
+            for effect in &self.out.effects {
+                if let Effect::Ended { lock, token, .. } = effect {
+                    self.told.remove(&(*lock, *token));
+                }
+            }
+        }
+        let has_new_work = std::mem::take(&mut self.queues.has_new_work) || self.has_leftovers();
+        Output { reply, effects: std::mem::take(&mut self.out.effects), has_new_work }
+    }
+
+    fn apply(&mut self, now: Now, event: &Event<'_>) -> Reply {
+        match *event {
+            Event::Acquire(ref it) => return self.acquire(now, it).unwrap_or_else(Reply::Refused),
+            Event::Extend(ref it) => return self.extend(now, it).unwrap_or_else(Reply::Refused),
+            Event::Release(ref it) => return self.release(now, it),
+            Event::Expire(max) => self.expire(now, max),
+            Event::GrantNext(keys) => self.grant_next(now, keys),
+            Event::Answered(client) => self.connections.note_buffered(client),
+            Event::Written(Some(client)) => self.connections.note_written(client),
+            Event::Written(None) => self.connections.note_all_written(),
+            Event::WaitEnded(client) => self.end_wait(client),
+            Event::Closed(client) => self.close_connection(client),
+            Event::TimeOut { max, is_paused } => self.time_out(now, max, is_paused),
+            Event::Reclaim(max) => self.locks.reclaim(max, &mut self.out),
+            Event::Turn => self.role.turn(now),
+            Event::Report { offset, replicas } => self.report(now, offset, replicas),
+            Event::Joined { offset, witness } => {
+                self.doubt.join(now.boot, self.settings.max_ttl, offset, witness);
+            }
+            Event::Replicas(count) => {
+                self.replicas = count;
+                self.queues.mark_all_ready();
+            }
+            Event::SnapshotLoads => self.doubt.load(now.boot, self.settings.max_ttl),
+            Event::Unlinked(lock) => self.unlink(now, lock),
+            Event::Flushed(db) => self.flush(db),
+            Event::Swapped(a, b) => self.swap(a, b),
+            Event::KeyUnavailable { db, key, reason } => self.send_away(db, key, reason),
+            Event::Started => self.start(now),
+            Event::Promoted { doubt_until } => self.promote(now, doubt_until),
+            Event::Doubt(until) => self.role.doubt_until = Some(until),
+            Event::Demoted => self.demote(),
+            Event::Quarantine(until) => self.set_quarantine(until),
+            Event::Configure(settings) => self.configure(settings),
+            Event::ApplyGrant(at, record) => self.apply_grant(at, record),
+            Event::ApplyEnd(at, token) => self.locks.apply_end(at, token, &mut self.out),
+            Event::ApplyQueue(record) => return self.apply_queue(now, record),
+            Event::RefuseQueue(record) => self.queues.refuse(record),
+            Event::LoadTokens(stored) => self.load_tokens(stored),
+            Event::AsyncLoad(stage) => self.locks.load_beside(stage),
+        }
+        Reply::Yes
+    }
+}

@@ -1,0 +1,157 @@
+//! The way into a wait queue, and the ways out of it without a grant.
+
+use super::state::Engine;
+use crate::event::{Acquire, Wait};
+use crate::locks::hold::Lock;
+use crate::locks::table::{KeyRef, Keys};
+use crate::output::{Effect, Outcome, Refusal, Reply, Unavailable};
+use crate::settings::Settings;
+use crate::time::{BootTime, Now};
+use crate::waiting::deadlock::Graph;
+use crate::waiting::queue::{MAX_PER_STEP, QueueId, WaiterId};
+
+impl Engine {
+    pub(super) fn wait(&mut self, now: Now, keys: &Keys, request: &Acquire) -> Outcome {
+        if request.wait == Wait::No {
+            return Ok(Reply::Nil);
+        }
+        if self.is_full(request.wait) {
+            return Err(Refusal::QueueFull);
+        }
+        let check =
+            self.settings.deadlock_check && self.graph().can_deadlock(now.boot, request.owner);
+        let waiter = self.queues.add(now.boot, keys, request.owner, request.spec);
+        if check && let Some(cycle) = self.graph().find_deadlock(now.boot, waiter) {
+            self.queues.remove(waiter);
+            return Err(Refusal::Deadlock(cycle));
+        }
+        let reply = self.attach(now, waiter, request);
+        if self.settings.replicate_queue {
+            let records = self.queues.replicate(waiter, keys);
+            self.out.effects.extend(records.into_iter().map(Effect::Queue));
+        }
+        Ok(reply)
+    }
+
+    fn graph(&self) -> Graph<'_> {
+        Graph { locks: &self.locks, queues: &self.queues }
+    }
+
+    fn attach(&mut self, now: Now, waiter: WaiterId, request: &Acquire<'_>) -> Reply {
+        self.queues.propose(waiter, request.raise);
+        self.queues.attach(now.boot, waiter, request.wait, request.spec);
+        let Wait::Block(client, _) = request.wait else { return Reply::Nil };
+        self.connections.queue(client, waiter);
+        Reply::Blocked
+    }
+
+    fn is_full(&self, wait: Wait<'_>) -> bool {
+        let Settings { max_waiters, max_connections, max_queued, .. } = self.settings;
+        match wait {
+            Wait::Block(..) => self.connections.queued() >= max_waiters.min(max_connections),
+            _ => self.queues.kept() >= max_queued,
+        }
+    }
+
+    /// Applies the repeated request of an owner that already waits. If too many connections wait,
+    /// the new connection replaces the owner's oldest connection, which is probably dead.
+    pub(super) fn wait_again(&mut self, now: Now, waiter: WaiterId, request: &Acquire) -> Outcome {
+        let Some(known) = self.queues.waiter(waiter) else { return Ok(Reply::Nil) };
+        if known.spec.terms.mode != request.spec.terms.mode {
+            return Err(Refusal::OtherMode);
+        }
+        let replaced = match request.wait {
+            Wait::Block(..) if self.connections.queued() >= self.settings.max_connections => {
+                Some(known.extras().connections.first().ok_or(Refusal::QueueFull)?.client)
+            }
+            Wait::Queue { .. } if known.kept_until.is_none() && self.is_full(request.wait) => {
+                return Err(Refusal::QueueFull);
+            }
+            _ => None,
+        };
+        let reply = self.attach(now, waiter, request);
+        replaced.into_iter().for_each(|it| self.reply(it, Reply::Refused(Refusal::QueueFull)));
+        Ok(reply)
+    }
+
+    /// Refuses up to 256 waiters of a key, for example because its cluster slot has moved to
+    /// another server.
+    pub(super) fn send_away(&mut self, db: u32, key: &[u8], reason: Unavailable) {
+        for _ in 0..MAX_PER_STEP {
+            let head = self.queues.find(db, key).and_then(|queue| self.queues.head(queue));
+            let Some(id) = head else { break };
+            self.dismiss(id, &Reply::Refused(Refusal::Unavailable(reason)));
+        }
+    }
+
+    pub(super) fn dismiss(&mut self, id: WaiterId, reply: &Reply) {
+        let Some(mut waiter) = self.queues.dismiss(id) else { return };
+        for connection in waiter.take_extras().connections {
+            self.reply(connection.client, reply.clone());
+        }
+    }
+
+    pub(super) fn time_out(&mut self, now: Now, max: usize, is_paused: bool) {
+        while let Some((client, _)) = self.next_unconfirmed().filter(|it| it.1 <= now.boot) {
+            self.unconfirmed += 1;
+            self.give_up(client);
+        }
+        for _ in 0..max {
+            let Some(id) = self.queues.take_due(now.boot) else { break };
+            let reply = self.timeout_reply(now, id);
+            let queues = self.queues.waiter(id).map(|it| it.queues.clone()).unwrap_or_default();
+            for client in self.queues.end_waits(now.boot, id, is_paused) {
+                self.reply(client, reply.clone());
+            }
+            // When the first waiter of a queue times out, `end_waits` marks the queue as ready for
+            // a grant. To avoid needless checks, unmark the queue if its next waiter cannot get the
+            // lock yet.
+            for queue in queues {
+                if self.is_held_for_next(now, queue).unwrap_or(false) {
+                    self.queues.unmark_ready(queue);
+                }
+            }
+        }
+    }
+
+    /// Removes expired queue positions from the front of a key's queue. Returns whether anybody
+    /// still waits for the key.
+    pub(super) fn has_waiters(&mut self, now: Now, at: &KeyRef<'_>) -> bool {
+        for _ in 0..MAX_PER_STEP {
+            let Some(queue) = self.queues.find(at.db, at.key) else { return false };
+            let is_gone = |id: &WaiterId| {
+                self.queues.waiter(*id).is_some_and(|waiter| waiter.is_gone(now.boot))
+            };
+            let Some(gone) = self.queues.head(queue).filter(is_gone) else { return true };
+            self.queues.dismiss(gone);
+        }
+        true
+    }
+
+    /// Returns whether the first waiter of a queue must wait until a holder releases the lock.
+    fn is_held_for_next(&self, now: Now, queue: QueueId) -> Option<bool> {
+        let lock = self.lock(self.queues.queue(queue)?.lock?)?;
+        let next = self.queues.waiter(self.queues.head(queue)?)?;
+        Some(!lock.admits_at(now.boot, next.spec.terms.mode))
+    }
+
+    /// Returns the reply to a wait that has timed out. Ignores expired holds, which remain while the
+    /// server does not accept writes.
+    fn timeout_reply(&self, now: Now, id: WaiterId) -> Reply {
+        let is_free = self.queues.waiter(id).is_some_and(|waiter| {
+            let lock = |queue: &QueueId| self.lock(self.queues.queue(*queue)?.lock?);
+            let is_free = |lock: &Lock| lock.admits_at(now.boot, waiter.spec.terms.mode);
+            waiter.queues.iter().filter_map(lock).all(is_free)
+        });
+        match self.quarantine_left(now) {
+            Some(left) if is_free => Reply::Refused(Refusal::Quarantine(left)),
+            _ => Reply::TimedOut { was_free: is_free && self.queues.is_first(id) },
+        }
+    }
+
+    /// Returns the next time at which the caller must send [`crate::Event::TimeOut`].
+    pub fn next_wait_timer(&self) -> Option<BootTime> {
+        let times = [self.queues.next_timeout(), self.next_unconfirmed().map(|it| it.1)];
+        times.into_iter().flatten().min()
+    }
+}

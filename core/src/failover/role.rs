@@ -1,0 +1,106 @@
+//! Whether a server may grant locks, and which timestamp its new tokens contain.
+
+use crate::settings::Settings;
+use crate::time::{BootTime, Millis, Now, WallTime};
+
+/// How far the timestamp of the first token after a restart is ahead of the clock. A restarted
+/// server may have lost its latest grants, and must not issue the same tokens again.
+pub const JUMP_AT_START: Millis = Millis::new(2_000);
+/// How far the timestamp of a new master's first token is ahead of the clock. The tokens of the new
+/// master must be larger than those that the old master issues in the next 15 seconds.
+pub const JUMP_AT_PROMOTION: Millis = Millis::new(15_000);
+/// In a cluster, how far the timestamp of a new master's first token is ahead of the clock. Two
+/// seconds are enough, because a master stops granting locks after it has lost contact with the
+/// cluster.
+pub const JUMP_IN_CLUSTER: Millis = Millis::new(2_000);
+/// A gap of more than two seconds between two iterations of the event loop is a stall. The event
+/// loop of an idle server runs at least once per second. With quarantine, a server grants no locks
+/// in the first two seconds after a stall.
+const MAX_GAP: Millis = Millis::new(2_000);
+
+#[derive(Debug, Default)]
+pub(crate) struct Role {
+    pub is_master: bool,
+    /// The server grants no locks before this time.
+    pub quarantine_until: Option<BootTime>,
+    /// The latest time at which the old master might still grant locks. The new master does not
+    /// extend a lease if the old master might grant the lock to another owner when the lease
+    /// expires.
+    pub doubt_until: Option<BootTime>,
+    pub last_turn: Option<Now>,
+    pub stall: Option<Stall>,
+}
+
+/// The latest stall of the event loop. While a master stalls, a replica may be promoted. Stalls
+/// belong to one series until the event loop has run for 15 seconds in total.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stall {
+    end: BootTime,
+    /// How long the event loop ran between the first and the latest stall of a series.
+    ran: Millis,
+    /// The wall clock time at which the first stall of a series began.
+    clock: WallTime,
+}
+
+impl Role {
+    /// Records an iteration of the event loop.
+    pub fn turn(&mut self, now: Now) {
+        self.stall = self.stall(now);
+        self.last_turn = Some(now);
+    }
+
+    /// Returns the latest stall, even if [`Role::turn`] has not recorded it yet.
+    fn stall(&self, now: Now) -> Option<Stall> {
+        let last = self.last_turn.filter(|last| now.boot > last.boot.after(MAX_GAP));
+        let Some(last) = last else { return self.stall };
+        let ran = |it: &Stall| Millis::new(it.ran.get() + it.end.until(last.boot).get());
+        let before = self.stall.map(|it| (ran(&it), it.clock));
+        let before = before.filter(|(ran, _)| *ran < JUMP_AT_PROMOTION);
+        let (ran, clock) = before.unwrap_or((Millis::ZERO, last.wall));
+        Some(Stall { end: now.boot, ran, clock })
+    }
+
+    /// Returns the timestamp for new tokens. For some seconds after a stall, new tokens contain the
+    /// time at which the stall began. An old master that was replaced during a stall must issue
+    /// smaller tokens than the new master.
+    pub fn token_clock(&self, now: Now, settings: &Settings) -> WallTime {
+        let time = if settings.is_cluster { JUMP_IN_CLUSTER } else { JUMP_AT_PROMOTION };
+        match self.stall(now) {
+            Some(stall) if now.boot < stall.end.after(time) => stall.clock,
+            _ => now.wall,
+        }
+    }
+
+    /// Returns the time until which a server with quarantine grants no locks after a stall. Another
+    /// master may have replaced the server during the stall, but the server finds out only when its
+    /// event loop runs again.
+    pub fn stall_until(&self, now: Now, settings: &Settings) -> Option<BootTime> {
+        let stall = self.stall(now).filter(|_| settings.quarantine);
+        stall.map(|it| it.end.after(MAX_GAP))
+    }
+
+    pub fn quarantine_left(&self, now: Now, settings: &Settings) -> Option<Millis> {
+        let until = self.stall_until(now, settings).max(self.quarantine_until);
+        until.filter(|until| now.boot < *until).map(|until| now.boot.until(until))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A slow script blocks the event loop for four of every ten seconds.
+    #[test]
+    fn frequent_stalls_do_not_stop_the_token_clock() {
+        let at = |s: u64| Now {
+            boot: BootTime::from_ns(s * 1_000_000_000),
+            wall: WallTime::from_unix_ms(s * 1_000),
+        };
+        let (mut role, settings) = (Role::default(), Settings::default());
+        for s in (0..1_000).filter(|s| s % 10 < 7) {
+            role.turn(at(s));
+            let clock = role.token_clock(at(s), &settings);
+            assert!(clock <= at(s).wall && clock.as_unix_ms() + 30_000 >= s * 1_000, "{s} s");
+        }
+    }
+}

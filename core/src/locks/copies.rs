@@ -1,0 +1,42 @@
+//! Holds that come from a master or a file. They are added without a check that the lock is free.
+
+use super::hold::{Hold, Mode, Stage};
+use super::store::Locks;
+use super::table::KeyRef;
+use super::token::Token;
+use crate::output::{Effect, EndReason, Outbox};
+
+impl Locks {
+    /// Stores a new or changed hold. Returns whether the hold is new.
+    pub fn apply_grant(&mut self, mut at: KeyRef<'_>, hold: &Hold, out: &mut Outbox) -> bool {
+        if at.lock.and_then(|id| self.get(id)).is_none() {
+            at.lock = Some(self.table.add(at.key, self.spaces.for_loading(at.db)));
+        }
+        if hold.mode() == Mode::EXCLUSIVE {
+            self.end_all(&at, out, |other| other.owner != hold.owner);
+        }
+        let is_continued = |it: &Hold| {
+            let is_live = (it.stage(), hold.stage()) == (Stage::Live, Stage::Live);
+            it.owner == hold.owner && (it.token == hold.token || is_live)
+        };
+        let known = self.holds(&at).iter().position(is_continued);
+        if let Some(index) = known {
+            self.change(&at, index, out, |it| *it = hold.clone());
+        } else {
+            let lock = self.begin(&mut at, hold.clone());
+            out.emit(&at, Effect::Granted { lock, token: hold.token, waited_us: None });
+        }
+        known.is_none()
+    }
+
+    pub fn apply_end(&mut self, mut at: KeyRef<'_>, token: Option<Token>, out: &mut Outbox) {
+        self.end_all(&at, out, |hold| token.is_none_or(|token| token == hold.token));
+        self.close(&mut at);
+    }
+
+    fn end_all(&mut self, at: &KeyRef<'_>, out: &mut Outbox, is_ended: impl Fn(&Hold) -> bool) {
+        while let Some(index) = self.holds(at).iter().position(&is_ended) {
+            self.end(at, index, EndReason::Released, out);
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! A hold: one owner's right to a lock for a limited time.
+
+use crate::containers::bytes::ShortBytes;
+use crate::locks::token::{Token, Tokens};
+use crate::time::{BootTime, Millis, WallTime};
+use std::num::NonZeroU64;
+use std::ops::{Deref, DerefMut};
+
+/// The ID that the server assigned to a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientId(NonZeroU64);
+
+impl ClientId {
+    /// The ID that stands for every client connection to another server, such as the old master. A
+    /// server does not know the real IDs of the clients of other servers.
+    pub const ELSEWHERE: Self = Self(NonZeroU64::MAX);
+
+    /// Returns the ID, or `None` if `id` is zero. No connection has the ID zero.
+    pub fn new(id: u64) -> Option<Self> {
+        NonZeroU64::new(id).map(Self)
+    }
+
+    /// Returns the ID as a number.
+    pub fn get(self) -> u64 {
+        self.0.get()
+    }
+}
+
+/// The maximum number of simultaneous holders that a hold allows, including its own owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Mode(u16);
+
+impl Mode {
+    /// Exclusive mode: a single holder.
+    pub const EXCLUSIVE: Self = Self(1);
+    /// Shared mode: up to 4,096 holders.
+    pub const SHARED: Self = Self(4_096);
+    /// The largest `n` that a client can request with `LIMIT n`.
+    pub const MAX_LIMIT: u16 = 1_024;
+
+    /// Returns the mode of `LIMIT n`, or `None` if `n` is out of range.
+    pub fn limit(n: u64) -> Option<Self> {
+        u16::try_from(n).ok().filter(|n| (1..=Self::MAX_LIMIT).contains(n)).map(Self)
+    }
+
+    /// Returns the mode that allows this number of holders, or `None` if there is no such mode.
+    pub fn from_holders(n: u16) -> Option<Self> {
+        (n == Self::SHARED.0 || (1..=Self::MAX_LIMIT).contains(&n)).then_some(Self(n))
+    }
+
+    /// Returns the maximum number of holders.
+    pub fn holders(self) -> u16 {
+        self.0
+    }
+}
+
+/// The hold that a client requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HoldSpec {
+    /// How long the lease lasts.
+    pub ttl: Millis,
+    /// The options of the request.
+    pub terms: Terms,
+}
+
+impl HoldSpec {
+    /// Returns the token that the client proposed, unless the mode is not exclusive, or the
+    /// timestamp of the token is more than ten seconds ahead of the clock.
+    pub(crate) fn proposal(&self, clock: WallTime, raise: Option<Token>) -> Option<Token> {
+        raise.filter(|&it| self.terms.mode == Mode::EXCLUSIVE && Tokens::is_near(it, clock))
+    }
+}
+
+/// How long a hold lasts. The default has already ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lease {
+    pub until: BootTime,
+    pub cooldown: Millis,
+}
+
+/// The stage of a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The owner holds the lock.
+    Live,
+    /// The owner has lost the lock, but the key stays locked until the cooldown ends.
+    Cooling,
+}
+
+/// The name of an owner. A name of up to 38 bytes, such as a UUID, needs no heap memory.
+pub type Owner = ShortBytes<38>;
+
+/// One owner's right to a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The owner.
+    pub owner: Owner,
+    /// The fencing token.
+    pub token: Token,
+    /// The end of the lease or, after the lease, the end of the cooldown.
+    pub until: BootTime,
+    /// The terms, or `None` for [`Terms::USUAL`].
+    terms: Option<Box<Terms>>,
+}
+
+/// The options of a hold. To save memory, a hold stores its terms only if they differ from
+/// [`Terms::USUAL`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Terms {
+    /// If given, the hold ends when this connection closes.
+    pub session: Option<ClientId>,
+    /// How long the key stays locked after the lease has expired or the connection has closed.
+    pub cooldown: Millis,
+    /// How many holders the owner allows.
+    pub mode: Mode,
+    /// Whether the hold is live or cooling down.
+    pub stage: Stage,
+}
+
+impl Terms {
+    /// The default terms of a hold: live, exclusive, no cooldown, and not bound to a connection.
+    pub const USUAL: Self =
+        Self { session: None, cooldown: Millis::ZERO, mode: Mode::EXCLUSIVE, stage: Stage::Live };
+}
+
+impl Default for Terms {
+    fn default() -> Self {
+        Self::USUAL
+    }
+}
+
+impl Hold {
+    pub(crate) fn new(owner: &[u8], token: Token, until: BootTime, terms: Terms) -> Self {
+        let mut hold = Self { owner: Owner::default(), token, until, terms: None };
+        hold.owner.set(owner);
+        hold.set_terms(terms);
+        hold
+    }
+
+    /// Returns the terms.
+    pub fn terms(&self) -> &Terms {
+        self.terms.as_deref().unwrap_or(&Terms::USUAL)
+    }
+
+    /// Replaces the terms.
+    pub fn set_terms(&mut self, terms: Terms) {
+        self.terms = (terms != Terms::USUAL).then(|| Box::new(terms));
+    }
+
+    /// Returns whether the hold is live or cooling down.
+    pub fn stage(&self) -> Stage {
+        self.terms().stage
+    }
+
+    /// Returns the maximum number of holders that the owner allows.
+    pub fn mode(&self) -> Mode {
+        self.terms().mode
+    }
+
+    /// Returns whether the owner holds the lock at the time `now`.
+    pub fn is_live(&self, now: BootTime) -> bool {
+        self.stage() == Stage::Live && now < self.until
+    }
+
+    /// Returns the time until which this hold keeps the key locked, including the cooldown.
+    pub fn locked_until(&self) -> BootTime {
+        match self.stage() {
+            Stage::Live => self.until.after(self.terms().cooldown),
+            Stage::Cooling => self.until,
+        }
+    }
+}
+
+/// The holds of one lock. Most locks have only one hold, which needs no `Vec`.
+#[derive(Clone, Debug)]
+pub enum Holds {
+    /// One hold.
+    One(Hold),
+    /// Any number of holds.
+    List(Vec<Hold>),
+}
+
+impl Holds {
+    pub(crate) fn push(&mut self, hold: Hold) {
+        match self {
+            Self::List(list) if list.is_empty() => *self = Self::One(hold),
+            Self::List(list) => list.push(hold),
+            Self::One(_) => {
+                if let Self::One(first) = std::mem::take(self) {
+                    *self = Self::List(vec![first, hold]);
+                }
+            }
+        }
+    }
+
+    /// Removes the hold at `index`, and moves the last hold to its place.
+    pub(crate) fn remove(&mut self, index: usize) {
+        match self {
+            Self::One(_) => *self = Self::default(),
+            Self::List(list) => drop(list.swap_remove(index)),
+        }
+    }
+
+    /// Returns the heap memory that the holds use, in bytes.
+    pub(crate) fn heap_size(&self) -> usize {
+        let list =
+            if let Self::List(list) = self { size_of::<Hold>() * list.capacity() } else { 0 };
+        let of = |hold: &Hold| {
+            hold.owner.heap_size() + hold.terms.as_ref().map_or(0, |_| size_of::<Terms>())
+        };
+        list + self.iter().map(of).sum::<usize>()
+    }
+}
+
+impl Default for Holds {
+    fn default() -> Self {
+        Self::List(Vec::new())
+    }
+}
+
+impl Deref for Holds {
+    type Target = [Hold];
+
+    fn deref(&self) -> &[Hold] {
+        match self {
+            Self::One(hold) => std::slice::from_ref(hold),
+            Self::List(list) => list,
+        }
+    }
+}
+
+impl DerefMut for Holds {
+    fn deref_mut(&mut self) -> &mut [Hold] {
+        match self {
+            Self::One(hold) => std::slice::from_mut(hold),
+            Self::List(list) => list,
+        }
+    }
+}
+
+/// A key and its holds. A lock has at most a few thousand holds, so a linear search is fast enough.
+#[derive(Clone, Debug)]
+pub struct Lock {
+    /// The name of the key.
+    pub key: ShortBytes<22>,
+    /// The ID that all locks of a database share. FLUSHDB and SWAPDB change only the ID of the
+    /// database, not every lock.
+    pub space: u32,
+    /// The generation of the lock's slot. See [`LockId`](crate::LockId).
+    pub(crate) generation: u32,
+    /// The holds. Between two events, every lock has at least one hold.
+    pub holds: Holds,
+}
+
+// A larger `Lock` would use a lot of memory, because a server can have millions of locks.
+const _: () = assert!(size_of::<Option<Lock>>() == 96);
+
+impl Lock {
+    /// Returns the live hold of this owner.
+    pub fn live_hold(&self, now: BootTime, owner: &[u8]) -> Option<&Hold> {
+        self.find_live(now, owner).map(|index| &self.holds[index])
+    }
+
+    /// Returns the index of this owner's live hold.
+    pub(crate) fn find_live(&self, now: BootTime, owner: &[u8]) -> Option<usize> {
+        self.holds.iter().position(|hold| *hold.owner == *owner && hold.is_live(now))
+    }
+
+    /// Returns whether the lock has room for one more hold in this mode. Ignores holds whose lease
+    /// and cooldown have ended.
+    pub fn admits_at(&self, now: BootTime, mode: Mode) -> bool {
+        admits(self.holds.iter().filter(|hold| now < hold.locked_until()), mode)
+    }
+}
+
+/// Returns whether a hold in this mode can be added to `holds`.
+pub(crate) fn admits<'a>(holds: impl Iterator<Item = &'a Hold>, mode: Mode) -> bool {
+    let (count, most) =
+        holds.fold((0, mode), |(count, most), hold| (count + 1, most.min(hold.mode())));
+    count < most.holders()
+}

@@ -1,0 +1,9 @@
+//! The locks, their holds and their tokens. This part knows nothing about waiters.
+
+mod copies;
+pub(crate) mod hold;
+mod removal;
+mod space;
+pub(crate) mod store;
+pub(crate) mod table;
+pub(crate) mod token;

@@ -1,0 +1,81 @@
+//! Locks whose keys the server removes or moves: DEL, FLUSHDB, SWAPDB, the load of a data set.
+
+use super::hold::{Hold, Lock, Stage};
+use super::store::{Locks, Reclaim};
+use super::table::{KeyRef, LockId};
+use crate::event::AsyncLoad;
+use crate::output::{Effect, EndReason, Outbox};
+use crate::time::BootTime;
+
+impl Locks {
+    /// Removes and returns the lock of a key that the server has deleted or overwritten.
+    pub fn unlink(&mut self, now: BootTime, id: LockId, out: &mut Outbox) -> Option<Lock> {
+        self.discard(id, out, |hold| match hold.stage() {
+            Stage::Live if hold.is_live(now) => EndReason::Broken,
+            Stage::Live => EndReason::Expired,
+            Stage::Cooling => EndReason::CooledDown,
+        })
+    }
+
+    fn discard(
+        &mut self,
+        id: LockId,
+        out: &mut Outbox,
+        reason: impl Fn(&Hold) -> EndReason,
+    ) -> Option<Lock> {
+        let lock = self.remove(id)?;
+        for hold in lock.holds.iter() {
+            self.bind(id, hold.terms().session, None);
+            let (owner, token) = (hold.owner.clone(), hold.token);
+            let ended = Effect::Ended { lock: id, owner, token, reason: reason(hold) };
+            match self.db_of(&lock) {
+                Some(db) => out.emit(&KeyRef { db, key: &lock.key, lock: None }, ended),
+                None => out.effects.push(ended),
+            }
+        }
+        Some(lock)
+    }
+
+    pub fn flush(&mut self, db: Option<u32>) {
+        self.spaces.flush(db);
+        self.begin_reclaim();
+    }
+
+    pub fn swap(&mut self, a: u32, b: u32) {
+        self.spaces.swap(a, b);
+    }
+
+    pub fn load_beside(&mut self, stage: AsyncLoad) {
+        match stage {
+            AsyncLoad::Started => self.spaces.start_loading(),
+            AsyncLoad::Completed => self.spaces.end_loading(true),
+            AsyncLoad::Aborted => self.spaces.end_loading(false),
+        }
+        self.begin_reclaim();
+    }
+
+    pub fn has_to_reclaim(&self) -> bool {
+        self.reclaim.left > 0
+    }
+
+    /// Frees the memory of locks that FLUSHDB or FLUSHALL removed. The server sends no `lock.break`
+    /// events for flushed locks.
+    pub fn reclaim(&mut self, max: u32, out: &mut Outbox) {
+        let size = self.reclaim.size.min(self.table.slots());
+        let first = if self.reclaim.next < size { self.reclaim.next } else { 0 };
+        let end = size.min(first + max.min(self.reclaim.left));
+        for slot in first..end {
+            if let Some((id, _)) = self.table.at(slot).filter(|it| !self.has(it.0)) {
+                self.discard(id, out, |_| EndReason::Broken);
+            }
+        }
+        let left = self.reclaim.left.saturating_sub(end - first).min(size);
+        self.reclaim = Reclaim { next: end, left, size };
+    }
+
+    /// Makes `reclaim` examine the whole table again, because flushed locks can be in any slot.
+    fn begin_reclaim(&mut self) {
+        let size = self.table.slots();
+        self.reclaim = Reclaim { left: size, size, ..self.reclaim };
+    }
+}

@@ -1,0 +1,312 @@
+//! All locks of a server, and how a hold begins, changes and ends.
+
+use super::hold::{ClientId, Hold, Lease, Lock, Mode, Stage, Terms};
+use super::space::Spaces;
+use super::table::{KeyRef, LockId, Table};
+use super::token::Token;
+use crate::containers::timers::Timers;
+use crate::fail_point::FailPoint;
+use crate::output::{Effect, EndReason, Outbox};
+use crate::time::BootTime;
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default)]
+pub(crate) struct Locks {
+    pub(super) table: Table,
+    pub(super) spaces: Spaces,
+    pub(super) leases: Timers,
+    /// The connection and the lock of each hold that ends when its connection closes.
+    sessions: BTreeSet<(ClientId, LockId)>,
+    /// The closed connections to which holds may still be bound.
+    closed: BTreeSet<ClientId>,
+    pub(super) reclaim: Reclaim,
+}
+
+/// The slots of the lock table that may contain flushed locks.
+#[derive(Debug, Default)]
+pub(super) struct Reclaim {
+    pub next: u32,
+    pub left: u32,
+    /// The number of slots at the last flush. Newer slots contain no flushed locks.
+    pub size: u32,
+}
+
+impl Locks {
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    pub fn get(&self, id: LockId) -> Option<&Lock> {
+        self.table.get(id)
+    }
+
+    /// Returns the database of a lock, or `None` if the lock has been flushed.
+    pub fn db_of(&self, lock: &Lock) -> Option<u32> {
+        self.spaces.db_of(lock.space)
+    }
+
+    /// Returns whether a lock exists and has not been flushed.
+    pub fn has(&self, id: LockId) -> bool {
+        self.get(id).is_some_and(|lock| self.spaces.is_in_use(lock.space))
+    }
+
+    /// Returns the lock of a key, or `None` if its handle is stale.
+    pub fn under(&self, at: &KeyRef<'_>) -> Option<&Lock> {
+        self.get(at.lock?).filter(|lock| Some(lock.space) == self.spaces.get(at.db))
+    }
+
+    /// Returns the holds of a key that [`Locks::settle`] has seen.
+    pub fn holds(&self, at: &KeyRef<'_>) -> &[Hold] {
+        at.lock.and_then(|id| self.get(id)).map_or(&[], |lock| &lock.holds)
+    }
+
+    /// Returns whether the lock of a key has room for one more hold in this mode.
+    pub fn admits(&self, at: &KeyRef<'_>, mode: Mode) -> bool {
+        super::hold::admits(self.holds(at).iter(), mode)
+    }
+
+    pub fn live_hold(&self, now: BootTime, at: &KeyRef<'_>, owner: &[u8]) -> Option<&Hold> {
+        self.get(at.lock?)?.live_hold(now, owner)
+    }
+
+    /// Ends the holds of a key that have expired or whose connection has closed, or starts their
+    /// cooldown. If the lock no longer exists, sets `at.lock` to `None`.
+    pub fn settle(&mut self, now: BootTime, at: &mut KeyRef<'_>, out: &mut Outbox) {
+        at.lock = at.lock.filter(|_| self.under(at).is_some());
+        let mut index = 0;
+        while let Some(hold) = self.holds(at).get(index) {
+            let terms = hold.terms();
+            let (until, reason) = if now >= hold.until {
+                let is_live = terms.stage == Stage::Live;
+                let reason = if is_live { EndReason::Expired } else { EndReason::CooledDown };
+                (hold.locked_until(), reason)
+            } else if terms.session.is_some_and(|client| self.closed.contains(&client)) {
+                (now.after(terms.cooldown), EndReason::SessionClosed)
+            } else {
+                index += 1;
+                continue;
+            };
+            match now < until {
+                true => self.cool(at, index, until, reason, out),
+                false => self.end(at, index, reason, out),
+            }
+        }
+    }
+
+    /// Adds a hold to the lock of a key, and creates the lock if the key has none.
+    pub fn begin(&mut self, at: &mut KeyRef<'_>, hold: Hold) -> LockId {
+        let id = match at.lock {
+            Some(id) => id,
+            None => *at.lock.insert(self.table.add(at.key, self.spaces.get_or_add(at.db))),
+        };
+        self.leases.ring_by(id.slot(), hold.until);
+        self.bind(id, None, hold.terms().session);
+        if let Some(lock) = self.table.get_mut(id) {
+            lock.holds.push(hold);
+        }
+        id
+    }
+
+    /// Applies `change` to a hold. Returns the new token of the hold, and the old one.
+    pub(super) fn edit(
+        &mut self,
+        id: LockId,
+        index: usize,
+        change: impl FnOnce(&mut Hold),
+    ) -> Option<(Token, Token)> {
+        let hold = self.table.get_mut(id)?.holds.get_mut(index)?;
+        let (before, old_session) = (hold.token, hold.terms().session);
+        change(hold);
+        let (token, until, session) = (hold.token, hold.until, hold.terms().session);
+        self.bind(id, old_session, session);
+        self.leases.ring_by(id.slot(), until);
+        Some((token, before))
+    }
+
+    /// Applies `change` to a hold, and reports the hold even if it has not changed, because the
+    /// lease can end earlier on a replica than on this server.
+    pub fn change(
+        &mut self,
+        at: &KeyRef<'_>,
+        index: usize,
+        out: &mut Outbox,
+        change: impl FnOnce(&mut Hold),
+    ) {
+        let Some(lock) = at.lock else { return };
+        let Some((token, before)) = self.edit(lock, index, change) else { return };
+        out.emit(at, Effect::Extended { lock, token, is_raised: token != before });
+    }
+
+    /// Takes back a grant that the owner has not heard of. `before` is what the owner had without it.
+    pub fn take_back(
+        &mut self,
+        now: BootTime,
+        at: &KeyRef<'_>,
+        (token, before): (Token, Lease),
+        out: &mut Outbox,
+    ) {
+        let Some(index) = self.holds(at).iter().position(|it| it.token == token) else { return };
+        let locked_until = before.until.after(before.cooldown);
+        if locked_until <= now {
+            return self.end(at, index, EndReason::Undelivered, out);
+        }
+        self.change(at, index, out, |hold| {
+            let is_live = hold.stage() == Stage::Live;
+            hold.until = hold.until.min(if is_live { before.until } else { locked_until });
+            hold.set_terms(Terms { cooldown: before.cooldown, ..*hold.terms() });
+        });
+    }
+
+    /// Ends a hold whose key still exists.
+    pub fn end(&mut self, at: &KeyRef<'_>, index: usize, reason: EndReason, out: &mut Outbox) {
+        let Some(id) = at.lock else { return };
+        let Some(lock) = self.table.get_mut(id) else { return };
+        let hold = &mut lock.holds[index];
+        let (token, session) = (hold.token, hold.terms().session);
+        let owner = std::mem::take(&mut hold.owner);
+        lock.holds.remove(index);
+        if reason == EndReason::Expired {
+            FailPoint::Expiry.reach();
+        }
+        self.bind(id, session, None);
+        out.emit(at, Effect::Ended { lock: id, owner, token, reason });
+    }
+
+    /// Ends the owner's right to the lock, but keeps the key locked until the cooldown ends.
+    pub fn cool(
+        &mut self,
+        at: &KeyRef<'_>,
+        index: usize,
+        until: BootTime,
+        reason: EndReason,
+        out: &mut Outbox,
+    ) {
+        let Some(lock) = at.lock else { return };
+        let cool = |hold: &mut Hold| {
+            hold.set_terms(Terms { stage: Stage::Cooling, session: None, ..*hold.terms() });
+            hold.until = until;
+        };
+        let Some((token, _)) = self.edit(lock, index, cool) else { return };
+        out.emit(at, Effect::Cooling { lock, token, reason });
+    }
+
+    /// Removes the lock of a key if no holds are left.
+    pub fn close(&mut self, at: &mut KeyRef<'_>) {
+        if let Some(id) = at.lock.take_if(|id| self.get(*id).is_some_and(|it| it.holds.is_empty()))
+        {
+            self.remove(id);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: LockId) -> Option<Lock> {
+        let lock = self.table.remove(id)?;
+        if self.table.shrink() {
+            self.leases = Timers::default();
+        }
+        Some(lock)
+    }
+
+    /// Updates `sessions` after a hold has been bound to another connection, or to none.
+    pub(super) fn bind(&mut self, id: LockId, from: Option<ClientId>, to: Option<ClientId>) {
+        if let Some(client) = from.filter(|_| from != to) {
+            let holds = self.get(id).map(|lock| lock.holds.iter());
+            if !holds.into_iter().flatten().any(|hold| hold.terms().session == Some(client)) {
+                self.sessions.remove(&(client, id));
+            }
+        }
+        if let Some(client) = to {
+            self.sessions.insert((client, id));
+        }
+    }
+
+    fn session_of(&self, client: ClientId) -> Option<(ClientId, LockId)> {
+        let first = (client, LockId::from_bits(1));
+        self.sessions.range(first..).next().copied().filter(|it| it.0 == client)
+    }
+
+    /// Records whether a connection has closed, so that [`Locks::settle`] ends its holds.
+    pub fn set_closed(&mut self, client: ClientId, is_closed: bool) {
+        match is_closed && self.session_of(client).is_some() {
+            true => self.closed.insert(client),
+            false => self.closed.remove(&client),
+        };
+    }
+
+    pub fn has_closed_sessions(&self) -> bool {
+        !self.closed.is_empty()
+    }
+
+    /// Returns a lock with a hold of a closed connection. The caller must settle the lock.
+    pub fn take_closed(&mut self) -> Option<LockId> {
+        loop {
+            match self.session_of(*self.closed.first()?) {
+                Some(session) => return self.sessions.take(&session).map(|it| it.1),
+                None => self.closed.pop_first(),
+            };
+        }
+    }
+
+    /// Treats all connections as those of another server, because only a master can end holds.
+    pub fn disown_sessions(&mut self) {
+        let locks: BTreeSet<LockId> = self.sessions.iter().map(|it| it.1).collect();
+        (self.sessions, self.closed) = Default::default();
+        for id in locks {
+            let holds = self.table.get_mut(id).map(|lock| lock.holds.iter_mut());
+            for hold in holds.into_iter().flatten() {
+                let session = hold.terms().session.map(|_| ClientId::ELSEWHERE);
+                hold.set_terms(Terms { session, ..*hold.terms() });
+                self.sessions.extend(session.map(|client| (client, id)));
+            }
+        }
+    }
+
+    pub fn next_timer(&self) -> Option<BootTime> {
+        self.leases.next()
+    }
+
+    /// Removes a timer that is due, and returns its slot. The caller must call [`Locks::set_timer`].
+    pub fn take_due(&mut self, now: BootTime) -> Option<u32> {
+        self.leases.take_due(now)
+    }
+
+    /// Returns the lock in a slot, and the earliest time at which one of its holds ends.
+    pub fn next_end(&self, slot: u32) -> Option<(LockId, BootTime)> {
+        let (id, lock) = self.table.at(slot)?;
+        self.db_of(lock)?;
+        Some((id, lock.holds.iter().map(|hold| hold.until).min()?))
+    }
+
+    /// Sets a new timer for a lock whose holds were extended or are cooling down.
+    pub fn set_timer(&mut self, slot: u32) {
+        if let Some((_, next)) = self.next_end(slot) {
+            self.leases.ring_by(slot, next);
+        }
+    }
+
+    /// Panics if the locks contradict each other, their timers or the index of sessions.
+    pub fn check_invariants(&self) {
+        let mut sessions = BTreeSet::new();
+        for (id, lock) in self.table.iter() {
+            assert!(!lock.holds.is_empty(), "a lock without holds remains: {lock:?}");
+            let most = lock.holds.iter().map(|hold| hold.mode().holders()).min().unwrap_or(0);
+            assert!(lock.holds.len() <= usize::from(most), "too many holds: {lock:?}");
+            for (index, hold) in lock.holds.iter().enumerate() {
+                let others = &lock.holds[..index];
+                assert!(others.iter().all(|it| it.token != hold.token), "equal tokens: {lock:?}");
+                let is_twice = |it: &Hold| it.owner == hold.owner && it.stage() == hold.stage();
+                let mut live = others.iter().filter(|it| it.stage() == Stage::Live);
+                assert!(!live.any(is_twice), "an owner has two holds: {lock:?}");
+            }
+            // Flushed locks need no timers, because the engine only has to free their memory.
+            if self.has(id) {
+                let end = lock.holds.iter().map(|hold| hold.until).min();
+                let timer = self.leases.of(id.slot());
+                assert!(timer.is_some() && timer <= end, "the timer is late: {lock:?}");
+                let clients = lock.holds.iter().filter_map(|hold| hold.terms().session);
+                sessions.extend(clients.map(|client| (client, id)));
+            }
+        }
+        let known = self.sessions.iter().copied().filter(|it| self.has(it.1));
+        assert_eq!(sessions, known.collect(), "the index of sessions is wrong");
+    }
+}

@@ -1,0 +1,240 @@
+//! What the engine returns: a reply, and effects.
+
+use crate::containers::bytes::Bytes;
+use crate::locks::hold::{ClientId, Owner};
+use crate::locks::table::{KeyRef, LockId};
+use crate::locks::token::Token;
+use crate::time::Millis;
+use smallvec::SmallVec;
+
+/// Why the lock of a key is not available on this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unavailable {
+    /// The key holds a value of another type.
+    WrongType,
+    /// The cluster slot of the key belongs to another server.
+    Moved,
+    /// The server has become a replica.
+    Demoted,
+}
+
+/// The result of an event: a reply, and the effects that the caller must carry out in order.
+#[must_use]
+#[derive(Debug)]
+pub struct Output {
+    /// The reply to the caller.
+    pub reply: Reply,
+    /// The actions that the server must take. Most events have at most one.
+    pub effects: SmallVec<[Effect; 1]>,
+    /// Whether the caller must soon send [`Event::Expire`] and then [`Event::GrantNext`]. `Expire`
+    /// tells replicas which waiters have left, and `GrantNext` grants free locks to waiters.
+    pub has_new_work: bool,
+}
+
+/// The reply to a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// The token of the hold.
+    Token(Token),
+    /// The lock was not granted, or is not held.
+    Nil,
+    /// The request succeeded.
+    Yes,
+    /// The request changed nothing.
+    No,
+    /// The connection waits, and receives the reply later as an [`Effect::Reply`].
+    Blocked,
+    /// The wait timed out.
+    TimedOut {
+        /// Whether the lock was free, but could not be granted because the server did not accept
+        /// writes.
+        was_free: bool,
+    },
+    /// The request was refused. Nothing has changed, except as [`Unconfirmed`] says.
+    Refused(Refusal),
+}
+
+pub(crate) type Outcome = Result<Reply, Refusal>;
+
+/// Why a request was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The wait queues are full.
+    QueueFull,
+    /// The server grants no locks during its quarantine, which ends after the given time.
+    Quarantine(Millis),
+    /// Waiting would cause a deadlock: each owner in this list would wait for the next one, and the
+    /// last owner for the first. Each list entry contains an owner and the key that the owner waits
+    /// for.
+    Deadlock(Vec<(Bytes, Bytes)>),
+    /// The owner already holds the lock, or waits for it, in another mode.
+    OtherMode,
+    /// The owner already holds or waits for a different set of keys, which includes some of the
+    /// requested keys.
+    SomeKeys,
+    /// The requested token is larger than allowed. Contains the largest allowed token.
+    RaiseTooFar(Token),
+    /// RAISE requires an exclusive hold, but the owner has a hold in another mode.
+    RaiseShared,
+    /// No tokens are left.
+    NoTokens,
+    /// No replica has confirmed the change in time.
+    Unconfirmed(Unconfirmed),
+    /// The request cannot wait for a confirmation in a transaction or a script.
+    CannotWait,
+    /// The lock is not available on this server.
+    Unavailable(Unavailable),
+}
+
+/// What holds for the owner after a request that no replica has confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unconfirmed {
+    /// ACQUIRE: the owner has no more than it had before.
+    Grant,
+    /// EXTEND: the old lease counts.
+    Lease,
+    /// EXTEND with EXACT: the shorter of both leases counts.
+    ExactLease,
+    /// RAISE: the old lease counts, but the token may have changed.
+    Token,
+}
+
+/// Why a hold ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndReason {
+    /// The owner released the hold.
+    Released,
+    /// The lease expired.
+    Expired,
+    /// The hold was bound to a connection that has closed.
+    SessionClosed,
+    /// The key was deleted or overwritten. Redis itself propagates the deletion.
+    Broken,
+    /// The owner never received the token.
+    Undelivered,
+    /// A new hold of the same owner replaced the old hold, which can happen after SWAPDB.
+    Replaced,
+    /// The cooldown ended.
+    CooledDown,
+}
+
+/// An action that the server must take after an event, such as a reply to a client. Effects also
+/// tell the server which statistics to update, and which keyspace events and commands to send. If
+/// an event has only one key, the engine omits the [`Effect::Key`] for that key.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The key that the following effects concern.
+    Key {
+        /// The number of the database.
+        db: u32,
+        /// The name of the key.
+        key: Bytes,
+    },
+    /// A hold began. The server must store the handle of the lock as the value of the key.
+    Granted {
+        /// The lock that the hold belongs to.
+        lock: LockId,
+        /// The token of the hold.
+        token: Token,
+        /// How long the owner waited, in microseconds, or `None` if the lock was granted
+        /// immediately.
+        waited_us: Option<u64>,
+    },
+    /// The lease or the token of a hold changed.
+    Extended {
+        /// The lock that the hold belongs to.
+        lock: LockId,
+        /// The token of the hold.
+        token: Token,
+        /// Whether the token changed.
+        is_raised: bool,
+    },
+    /// The owner lost the lock, but the key stays locked during the cooldown.
+    Cooling {
+        /// The lock that the hold belongs to.
+        lock: LockId,
+        /// The token of the hold.
+        token: Token,
+        /// Why the owner lost the lock.
+        reason: EndReason,
+    },
+    /// A hold ended. If the key still stores the handle of a lock that no longer exists, the server
+    /// must delete the key.
+    Ended {
+        /// The lock that the hold belonged to.
+        lock: LockId,
+        /// The owner of the hold.
+        owner: Owner,
+        /// The token of the hold.
+        token: Token,
+        /// Why the hold ended.
+        reason: EndReason,
+    },
+    /// Reply to a waiting connection.
+    Reply {
+        /// The connection.
+        client: ClientId,
+        /// The reply.
+        reply: Reply,
+    },
+    /// Propagate the wait queue record of an owner that has joined or left a queue.
+    Queue(Bytes),
+    /// Publish the name of the owner that was granted a lock.
+    Publish {
+        /// The channel.
+        channel: Bytes,
+        /// The owner.
+        owner: Bytes,
+    },
+}
+
+impl Effect {
+    /// Returns the lock that the effect changes, if any.
+    pub fn lock(&self) -> Option<LockId> {
+        match self {
+            Self::Granted { lock, .. }
+            | Self::Extended { lock, .. }
+            | Self::Cooling { lock, .. }
+            | Self::Ended { lock, .. } => Some(*lock),
+            Self::Key { .. } | Self::Reply { .. } | Self::Queue(_) | Self::Publish { .. } => None,
+        }
+    }
+}
+
+/// Collects the effects of the current event.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    pub effects: SmallVec<[Effect; 1]>,
+    /// Whether the effects need an [`Effect::Key`] that names their key.
+    pub names_keys: bool,
+    /// The index of the latest [`Effect::Key`] in `effects`.
+    named: usize,
+    /// In debug builds, the keys of all effects.
+    pub keys: Vec<Bytes>,
+}
+
+impl Outbox {
+    /// Adds an effect that concerns a key.
+    pub fn emit(&mut self, at: &KeyRef<'_>, effect: Effect) {
+        if cfg!(debug_assertions) {
+            self.keys.push(at.key.into());
+        }
+        if self.names_keys {
+            self.name_key(at);
+        }
+        self.effects.push(effect);
+    }
+
+    /// Adds an [`Effect::Key`] for `at`, unless the latest one already names the same key.
+    #[cold]
+    fn name_key(&mut self, at: &KeyRef<'_>) {
+        let is_named = matches!(
+            self.effects.get(self.named),
+            Some(Effect::Key { db, key }) if *db == at.db && **key == *at.key
+        );
+        if !is_named {
+            self.named = self.effects.len();
+            self.effects.push(Effect::Key { db: at.db, key: at.key.into() });
+        }
+    }
+}

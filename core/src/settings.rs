@@ -1,0 +1,44 @@
+//! The settings of the engine.
+
+use crate::time::Millis;
+
+/// The settings that an operator can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The number of waiting connections at which the server starts to refuse new requests that use
+    /// BLOCK.
+    pub max_waiters: usize,
+    /// The maximum number of waiting connections. An owner that repeats its request can exceed
+    /// `max_waiters`, but not `max_connections`.
+    pub max_connections: usize,
+    /// The maximum number of waiters that keep their queue position without a connection.
+    pub max_queued: usize,
+    /// Whether a request that would cause a deadlock is refused.
+    pub deadlock_check: bool,
+    /// Whether the queue positions of new waiters are sent to replicas and written to files.
+    pub replicate_queue: bool,
+    /// Whether the server stops granting locks while another master may still be granting them.
+    pub quarantine: bool,
+    /// Whether a client hears of a grant only after a replica has it.
+    pub confirm_grants: bool,
+    /// The longest lease that a client can request.
+    pub max_ttl: Millis,
+    /// Whether the server is part of a cluster.
+    pub is_cluster: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            max_waiters: 10_000,
+            max_connections: usize::MAX,
+            max_queued: 1_000_000,
+            deadlock_check: true,
+            replicate_queue: false,
+            quarantine: false,
+            confirm_grants: false,
+            max_ttl: Millis::new(24 * 3_600_000),
+            is_cluster: false,
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The state of each connection, from its request until the reply is written.
+//!
+//! Only [`Connections::leave`] ends a wait, and it always replies. So each request that has returned
+//! [`Reply::Blocked`] gets exactly one reply.
+
+use super::queue::{Queues, WaiterId};
+use super::undelivered::{HoldIds, Undelivered};
+use crate::locks::hold::ClientId;
+use crate::output::{Effect, Outbox, Reply, Unconfirmed};
+use crate::time::BootTime;
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(crate) enum State {
+    /// The connection waits for a lock.
+    Queued(WaiterId),
+    /// The connection waits for a replica. Contains the number of its reply.
+    Withheld(u64),
+    /// The engine has returned the token of these holds.
+    Answered(HoldIds),
+    /// The server has added that token to the output buffer.
+    Buffered(HoldIds),
+}
+
+/// A positive reply that waits until a replica has the change.
+#[derive(Debug)]
+pub(crate) struct Withheld {
+    pub client: ClientId,
+    pub reply: Reply,
+    /// What the client hears instead, if no replica confirms the change.
+    pub refusal: Unconfirmed,
+    pub holds: HoldIds,
+    /// The time at which the engine applied the change.
+    pub applied: BootTime,
+    /// The end of the new lease.
+    pub until: BootTime,
+    /// The replication offset that includes the change, or `None` until the next report.
+    pub offset: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Connections {
+    states: BTreeMap<ClientId, State>,
+    /// The number of connections in [`State::Queued`].
+    queued: usize,
+    /// The withheld replies, numbered in the order of their changes.
+    withheld: BTreeMap<u64, Withheld>,
+    last_number: u64,
+    /// The connections that have entered [`State::Buffered`] since the server wrote all buffers.
+    buffered: Vec<ClientId>,
+    pub undelivered: Undelivered,
+}
+
+impl Connections {
+    pub fn states(&self) -> &BTreeMap<ClientId, State> {
+        &self.states
+    }
+
+    pub fn queued(&self) -> usize {
+        self.queued
+    }
+
+    pub fn withheld(&self) -> &BTreeMap<u64, Withheld> {
+        &self.withheld
+    }
+
+    /// Returns how many replies have been withheld since the start.
+    pub fn all_withheld(&self) -> u64 {
+        self.last_number
+    }
+
+    pub fn has_buffered(&self) -> bool {
+        !self.buffered.is_empty()
+    }
+
+    pub fn queue(&mut self, client: ClientId, waiter: WaiterId) {
+        self.states.insert(client, State::Queued(waiter));
+        self.queued += 1;
+    }
+
+    /// Makes a connection wait for a replica, after a new request or after a wait for the lock.
+    pub fn withhold(&mut self, reply: Withheld) {
+        self.last_number += 1;
+        let before = self.states.insert(reply.client, State::Withheld(self.last_number));
+        self.queued -= usize::from(matches!(before, Some(State::Queued(_))));
+        self.withheld.insert(self.last_number, reply);
+    }
+
+    /// Records a replication offset that includes the changes of all withheld replies.
+    pub fn note_offset(&mut self, offset: u64) {
+        let new = self.withheld.values_mut().rev().take_while(|it| it.offset.is_none());
+        new.for_each(|it| it.offset = Some(offset));
+    }
+
+    /// Takes a connection out of its state. If it waits, it gets `reply`; `granted` are the holds of
+    /// a grant that ends a wait for the lock. A token that was still on its way is lost.
+    pub fn leave(
+        &mut self,
+        client: ClientId,
+        (reply, granted): (Reply, HoldIds),
+        queues: &mut Queues,
+        out: &mut Outbox,
+    ) {
+        let (holds, reply) = match self.states.remove(&client) {
+            None => return,
+            Some(State::Queued(waiter)) => {
+                self.queued -= 1;
+                queues.detach(waiter, client);
+                (granted, Some(reply))
+            }
+            Some(State::Withheld(number)) => {
+                (self.withheld.remove(&number).map_or(granted, |it| it.holds), Some(reply))
+            }
+            Some(State::Answered(holds) | State::Buffered(holds)) => (holds, None),
+        };
+        if let Some(Reply::Token(_)) = reply {
+            self.states.insert(client, State::Answered(holds));
+        } else {
+            self.undelivered.end(client, &holds, false);
+        }
+        out.effects.extend(reply.map(|reply| Effect::Reply { client, reply }));
+    }
+
+    pub fn note_buffered(&mut self, client: ClientId) {
+        if let Some(state) = self.states.get_mut(&client)
+            && let State::Answered(holds) = state
+        {
+            *state = State::Buffered(std::mem::take(holds));
+            self.buffered.push(client);
+        }
+    }
+
+    pub fn note_written(&mut self, client: ClientId) {
+        if let Some(State::Buffered(holds)) = self.states.get(&client) {
+            self.undelivered.end(client, holds, true);
+            self.states.remove(&client);
+        }
+    }
+
+    pub fn note_all_written(&mut self) {
+        while let Some(client) = self.buffered.pop() {
+            self.note_written(client);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Holds whose token, or whose new lease, has not reached the owner yet.
+//!
+//! If no connection is left that can tell the owner, the hold is *abandoned*. The engine then takes
+//! the grant back, in the next command on the key or in the background.
+
+use crate::locks::hold::{ClientId, Lease};
+use crate::locks::table::LockId;
+use crate::locks::token::Token;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+
+pub(crate) type HoldId = (LockId, Token);
+/// The holds of one request.
+pub(crate) type HoldIds = SmallVec<[HoldId; 1]>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Undelivered {
+    /// The connections that can still tell the owner, and what the owner had before the first one
+    /// asked.
+    expected: BTreeMap<HoldId, (SmallVec<[ClientId; 2]>, Lease)>,
+    abandoned: BTreeMap<LockId, Vec<(Token, Lease)>>,
+}
+
+impl Undelivered {
+    pub fn expect(&mut self, client: ClientId, hold: HoldId, before: Lease) {
+        self.expected.entry(hold).or_insert((SmallVec::new(), before)).0.push(client);
+    }
+
+    /// Records that the owner knows of a hold, so that nothing is taken back.
+    pub fn forget(&mut self, hold: HoldId) {
+        if !self.expected.is_empty() {
+            self.expected.remove(&hold);
+        }
+    }
+
+    /// Records that a connection has told the owner, or that it never will.
+    pub fn end(&mut self, client: ClientId, holds: &[HoldId], has_told: bool) {
+        for hold in holds {
+            let expected = self.expected.get_mut(hold).filter(|it| it.0.contains(&client));
+            let Some((clients, before)) = expected else { continue };
+            clients.retain(|it| *it != client);
+            if !has_told && clients.is_empty() {
+                self.abandoned.entry(hold.0).or_default().push((hold.1, *before));
+            }
+            if has_told || clients.is_empty() {
+                self.expected.remove(hold);
+            }
+        }
+    }
+
+    /// Returns a lock that has abandoned holds.
+    pub fn next_abandoned(&self) -> Option<LockId> {
+        self.abandoned.first_key_value().map(|it| *it.0)
+    }
+
+    /// Returns the abandoned holds of a lock, which the caller must take back.
+    pub fn take_abandoned(&mut self, lock: LockId) -> Option<Vec<(Token, Lease)>> {
+        if self.abandoned.is_empty() { None } else { self.abandoned.remove(&lock) }
+    }
+}

@@ -1,0 +1,133 @@
+//! What must be true after each step.
+
+use crate::support::naive;
+use crate::support::server::{Key, Server};
+use crate::{KEYS, World};
+use redis_lock_core::{BootTime, Bytes, ClientId, Hold, LockId, Millis, Mode, Terms, Token};
+use std::collections::BTreeMap;
+
+impl World {
+    /// Checks the locks, the wait queues, LOCK.LIST and the replica after each step.
+    pub fn check(&mut self) {
+        self.prepare(&[]);
+        self.master.engine.check_invariants();
+        assert_eq!(self.master.engine.quarantine_left(self.now), self.quarantine_left());
+        for key in (0..2).flat_map(|db| KEYS.map(|key| (db, Bytes::from(key)))) {
+            self.check_key(&key);
+        }
+        self.check_list();
+        if self.cut_off.is_none() {
+            for command in std::mem::take(&mut self.master.sent) {
+                self.replica.execute(self.now, command);
+            }
+            self.replica.sent.clear();
+            self.received = self.steps;
+            self.replica.engine.check_invariants();
+            self.compare_replica();
+            self.update_copies();
+        }
+    }
+
+    /// Updates the expected wait queues of the replica, and compares them with the actual queues.
+    fn update_copies(&mut self) {
+        self.copies.extend(std::mem::take(&mut self.naive.joined));
+        if self.master.engine.has_departures() {
+            return;
+        }
+        self.copies.retain(|copy| self.naive.waiters.iter().any(|it| it.id == copy.id));
+        for key in (0..2).flat_map(|db| KEYS.map(|key| (db, Bytes::from(key)))) {
+            check_queue(&self.replica, self.now.boot, &key, &self.copies);
+        }
+    }
+
+    /// Checks that LOCK.LIST returns each lock exactly once.
+    fn check_list(&self) {
+        let (mut cursor, mut listed) = (0, Vec::new());
+        loop {
+            let (next, locks) = self.master.engine.list(self.now.boot, cursor, 2);
+            listed.extend(locks.into_iter().map(|lock| (lock.db, lock.key)));
+            cursor = next;
+            if cursor == 0 {
+                break;
+            }
+        }
+        listed.sort();
+        let mut expected: Vec<Key> = self.naive.holds.iter().map(|hold| hold.key.clone()).collect();
+        expected.sort();
+        expected.dedup();
+        assert_eq!(listed, expected, "LOCK.LIST (left: engine, right: rules)");
+    }
+
+    fn check_key(&self, key: &Key) {
+        let (now, naive) = (self.now.boot, &self.naive);
+        let at = self.master.at(key.0, &key.1);
+        let info = self.master.engine.info(now, &at, None, usize::MAX);
+        let mut held: Vec<_> = info.held_by.iter().map(|hold| seen(now, hold)).collect();
+        let holds = naive.holds.iter().filter(|hold| hold.key == *key);
+        let mut expected: Vec<_> = holds.clone().map(expected).collect();
+        held.sort();
+        expected.sort();
+        assert_eq!(held, expected, "the holds of {key:?} (left: engine, right: rules)");
+        let most = holds.clone().map(|hold| usize::from(hold.mode.holders())).min();
+        assert!(most.is_none_or(|most| held.len() <= most), "one-holder: {held:?}");
+        check_queue(&self.master, now, key, &naive.waiters);
+    }
+
+    /// Checks that the replica has the same holds as its master, and that no hold expires earlier
+    /// on the replica.
+    fn compare_replica(&self) {
+        let holds = |server: &Server, id: &LockId| {
+            let holds = server.engine.lock(*id).map(|lock| lock.holds.iter().cloned());
+            let mut holds: Vec<Hold> = holds.into_iter().flatten().collect();
+            holds.sort_by_key(|hold| hold.token);
+            holds
+        };
+        let of = |server: &Server| -> BTreeMap<Key, Vec<Hold>> {
+            let locks = server.keys.iter().map(|(key, id)| (key.clone(), holds(server, id)));
+            locks.filter(|(_, holds)| !holds.is_empty()).collect()
+        };
+        let (mut master, mut replica) = (of(&self.master), of(&self.replica));
+        for (key, holds) in &mut master {
+            for (hold, copy) in holds.iter_mut().zip(replica.get_mut(key).into_iter().flatten()) {
+                assert!(copy.until >= hold.until, "the replica ends it earlier: {hold:?} {copy:?}");
+                let latest = hold.until.max(self.now.boot).after(self.lag).after(Millis::new(1));
+                assert!(copy.until <= latest, "the replica ends it late: {hold:?} {copy:?}");
+                copy.until = hold.until;
+                let session = hold.terms().session.map(|_| ClientId::ELSEWHERE);
+                hold.set_terms(Terms { session, ..*hold.terms() });
+            }
+        }
+        assert_eq!(master, replica, "the replica differs (left: master)");
+    }
+}
+
+/// Checks that the wait queue of a key contains exactly the given waiters, in the same order.
+fn check_queue(server: &Server, now: BootTime, key: &Key, waiters: &[naive::Waiter]) {
+    let info = server.engine.info(now, &server.at(key.0, &key.1), None, usize::MAX);
+    let queue: Vec<_> = info.queue.iter().map(|it| (&it.owner, it.mode)).collect();
+    let waiters = waiters.iter().filter(|it| it.keys.contains(key));
+    let expected: Vec<_> = waiters.map(|it| (&it.owner, it.spec.terms.mode)).collect();
+    assert_eq!(queue, expected, "the queue of {key:?} (left: engine, right: rules)");
+}
+
+type Seen2 = (Bytes, Token, Mode, bool, BootTime, Millis, Option<ClientId>);
+
+fn seen(now: BootTime, hold: &Hold) -> Seen2 {
+    let is_live = hold.is_live(now);
+    let until = if is_live { hold.until } else { hold.locked_until() };
+    let session = hold.terms().session.filter(|_| is_live);
+    (
+        Bytes::from(&*hold.owner),
+        hold.token,
+        hold.mode(),
+        is_live,
+        until,
+        hold.terms().cooldown,
+        session,
+    )
+}
+
+fn expected(hold: &naive::Hold) -> Seen2 {
+    let is_live = !hold.is_cooling;
+    (hold.owner.clone(), hold.token, hold.mode, is_live, hold.until, hold.cooldown, hold.session)
+}

@@ -1,0 +1,103 @@
+//! What happens to the connections: reports of the replica, written and lost replies, disconnects.
+
+use crate::{State, World};
+use redis_lock_core::{ClientId, Event};
+
+impl World {
+    /// Picks a random client for a request. Returns `None` if the client is waiting.
+    pub fn idle_client(&mut self) -> Option<ClientId> {
+        let index = self.random.usize(0..self.clients.len());
+        // A pipeline can bring the next request before the last reply is written.
+        for _ in 0..self.random.usize(0..8) {
+            self.advance_reply(index);
+        }
+        Some(self.clients[index]).filter(|it| it.state != State::Waits).map(|it| it.id)
+    }
+
+    /// A new request shows that the last token has arrived, unless the server has not buffered it.
+    pub fn note_request(&mut self, index: usize) {
+        let client = &mut self.clients[index];
+        match std::mem::replace(&mut client.state, State::Idle) {
+            State::IsBuffered => self.naive.reply_sent(client.id),
+            _ => self.naive.wait_ends(client.id, false),
+        }
+    }
+
+    /// Moves the token of a client to the output buffer, or writes that buffer, or all of them.
+    fn advance_reply(&mut self, index: usize) {
+        let id = self.clients[index].id;
+        let event = match self.clients[index].state {
+            State::IsUndelivered => Event::Answered(id),
+            State::IsBuffered => Event::Written(self.random.bool().then_some(id)),
+            State::Idle | State::Waits => return,
+        };
+        self.log(&event);
+        assert!(self.master.step(self.now, event).1.is_empty());
+        let Event::Written(written) = event else {
+            self.clients[index].state = State::IsBuffered;
+            return;
+        };
+        for client in self.clients.iter_mut().filter(|it| it.state == State::IsBuffered) {
+            if written.is_none_or(|id| id == client.id) {
+                client.state = State::Idle;
+                self.naive.reply_sent(client.id);
+            }
+        }
+    }
+
+    pub fn send_reply(&mut self) {
+        let index = self.random.usize(0..self.clients.len());
+        self.advance_reply(index);
+    }
+
+    /// Reports the offset of the replica: the current one, an old one, or none.
+    pub fn report(&mut self) {
+        let confirmed = match self.random.u32(0..4) {
+            0 => None,
+            1 => Some(self.received.saturating_sub(self.random.u64(0..30))),
+            _ => Some(self.received),
+        };
+        let replicas = Vec::from_iter(confirmed.map(|offset| (1, offset)));
+        let event = Event::Report { offset: self.steps - 1, replicas: &replicas };
+        let (_, effects) = self.master.step(self.now, event);
+        self.log(&(event, &effects));
+        self.prepare(&[]);
+        self.naive.report(self.steps - 1, confirmed);
+        self.compare(&effects);
+    }
+
+    /// The server ends a wait by itself, for example because the cluster is down.
+    pub fn end_wait(&mut self) {
+        let index = self.random.usize(0..self.clients.len());
+        self.end_wait_of(index);
+    }
+
+    pub fn end_wait_of(&mut self, index: usize) {
+        let id = self.clients[index].id;
+        if matches!(self.clients[index].state, State::Waits | State::IsUndelivered) {
+            self.end_connection(Event::WaitEnded(id), id, true);
+            self.clients[index].state = State::Idle;
+        }
+    }
+
+    pub fn close_client(&mut self) {
+        let index = self.random.usize(0..self.clients.len());
+        let id = self.clients[index].id;
+        // Closing a connection also ends its wait, before or afterwards.
+        if self.random.u32(0..4) == 0 {
+            self.end_wait_of(index);
+        }
+        self.end_connection(Event::Closed(id), id, false);
+        self.end_connection(Event::WaitEnded(id), id, true);
+        self.naive.closed.push(id);
+        self.clients[index] = self.new_client();
+    }
+
+    fn end_connection(&mut self, event: Event<'_>, id: ClientId, is_open: bool) {
+        let (_, effects) = self.master.step(self.now, event);
+        self.log(&(event, &effects));
+        self.prepare(&[]);
+        self.naive.wait_ends(id, is_open);
+        self.compare(&effects);
+    }
+}

@@ -1,0 +1,427 @@
+//! Runs random sequences of commands and failures. After every step, the test checks the guarantees
+//! in docs/GUARANTEES.md. The test also compares the master with its replica, and with the
+//! reference model in `support/naive`.
+//!
+//! For a longer run, set `STEPS=10000000` and `HISTORIES=1000000`, and use a release build.
+
+mod checks;
+mod commands;
+mod connections;
+mod servers;
+#[path = "../support/mod.rs"]
+mod support;
+
+use redis_lock_core::{
+    BootTime, ClientId, Effect, Event, Hold, Millis, Now, Reply, Settings, Token, Unavailable,
+    WallTime,
+};
+use std::collections::BTreeMap;
+use support::naive::{self, Naive};
+use support::server::{Command, Key, Seen, Server, all_of};
+
+const KEYS: [&[u8]; 3] = [b"a", b"b", b"c"];
+const OWNERS: [&[u8]; 6] = [b"ann", b"ben", b"cat", b"dan", b"eve", b"flo"];
+const STEPS_PER_HISTORY: u64 = 2_000;
+const WALL_START_MS: u64 = 1_800_000_000_000;
+
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+#[test]
+fn random_histories_keep_all_promises() {
+    if let Some(seed) = number("SEED") {
+        return run(seed, number("STEPS").unwrap_or(STEPS_PER_HISTORY), true);
+    }
+    for seed in 0..number("STEPS").unwrap_or(300_000) / STEPS_PER_HISTORY {
+        run(seed, STEPS_PER_HISTORY, false);
+    }
+}
+
+/// Runs short sequences of commands in which most owners wait, so deadlocks are frequent.
+/// `World::acquire` checks each `DEADLOCK` error.
+#[test]
+fn a_deadlock_is_reported_only_if_there_is_one() {
+    const STEPS: u64 = 40;
+    let histories = number("HISTORIES").unwrap_or(2_000);
+    let mut deadlocks = 0;
+    for seed in 0..histories {
+        let mut world = World::new(seed, false);
+        world.settings = Settings::default();
+        let _ = world.master.step(world.now, Event::Configure(world.settings));
+        for _ in 0..STEPS {
+            match world.random.u32(0..10) {
+                0..8 => world.acquire(),
+                8 => world.release(),
+                _ => world.work(),
+            }
+        }
+        deadlocks += world.deadlocks;
+    }
+    println!("{histories} histories of {STEPS} steps, {deadlocks} deadlocks");
+    assert!(deadlocks > histories / 10, "there were only {deadlocks} deadlocks");
+}
+
+fn run(seed: u64, steps: u64, is_verbose: bool) {
+    let mut world = World::new(seed, is_verbose);
+    while world.steps < steps {
+        world.steps += 1;
+        world.act();
+        world.check();
+    }
+}
+
+/// A master, its replica, their clients, and the expected state.
+struct World {
+    random: fastrand::Rng,
+    seed: u64,
+    steps: u64,
+    is_verbose: bool,
+    now: Now,
+    master: Server,
+    replica: Server,
+    naive: Naive,
+    clients: Vec<Client>,
+    last_client: u64,
+    settings: Settings,
+    quarantine_until: Option<BootTime>,
+    /// The waiters that the replica is expected to know.
+    copies: Vec<naive::Waiter>,
+    /// The time at which the replica lost its connection to the master.
+    cut_off: Option<BootTime>,
+    /// Whether the engine can miss deadlocks. After SWAPDB, a restart or a failover, the engine
+    /// does not know which lock each wait queue belongs to until the next `Event::GrantNext`.
+    has_swapped: bool,
+    /// The number of `DEADLOCK` errors.
+    deadlocks: u64,
+    /// The longest replication delay since the last full synchronization.
+    lag: Millis,
+    /// The replication offset that the replica has reached. That of the master is `steps`.
+    received: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Idle,
+    Waits,
+    /// The engine has answered a wait with a token, which the client has not received yet.
+    IsUndelivered,
+    /// The server has added that token to the output buffer.
+    IsBuffered,
+}
+
+#[derive(Clone, Copy)]
+struct Client {
+    id: ClientId,
+    state: State,
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let (seed, steps) = (self.seed, self.steps);
+            eprintln!(
+                "Replay: SEED={seed} STEPS={steps} cargo test -p redis-lock-core --test random"
+            );
+        }
+    }
+}
+
+impl World {
+    fn new(seed: u64, is_verbose: bool) -> Self {
+        let boot = BootTime::from_ns(5_000_000_000);
+        let mut world = Self {
+            random: fastrand::Rng::with_seed(seed),
+            seed,
+            steps: 0,
+            is_verbose,
+            now: Now { boot, wall: WallTime::from_unix_ms(WALL_START_MS) },
+            master: Server::default(),
+            replica: Server::default(),
+            naive: Naive::default(),
+            clients: Vec::new(),
+            last_client: 0,
+            settings: Settings::default(),
+            quarantine_until: None,
+            copies: Vec::new(),
+            cut_off: None,
+            has_swapped: false,
+            deadlocks: 0,
+            lag: Millis::ZERO,
+            received: 0,
+        };
+        world.new_clients();
+        world.master.start(world.now);
+        world.configure();
+        world
+    }
+
+    fn new_clients(&mut self) {
+        self.clients.clear();
+        for _ in 0..8 {
+            let client = self.new_client();
+            self.clients.push(client);
+        }
+    }
+
+    fn new_client(&mut self) -> Client {
+        self.last_client += 1;
+        Client { id: ClientId::new(self.last_client).expect("not zero"), state: State::Idle }
+    }
+
+    fn log(&self, what: &dyn std::fmt::Debug) {
+        if self.is_verbose {
+            eprintln!("{} {:?} {what:?}", self.steps, self.now.boot);
+        }
+    }
+
+    fn act(&mut self) {
+        self.pass_time();
+        match self.random.u32(0..1_200) {
+            1_000..1_160 => self.report(),
+            1_160..1_170 => self.end_wait(),
+            1_170..1_175 => self.master.is_paused = true,
+            1_175.. => self.master.is_paused = false,
+            // A pause holds up all writes, but no time-outs, reports or disconnects.
+            0..800 | 910..950 if self.master.is_paused => self.time_out(),
+            0..350 => self.acquire(),
+            350..470 => self.release(),
+            470..550 => self.extend(),
+            550..580 => self.raise(),
+            580..800 => self.work(),
+            800..820 => self.time_out(),
+            820..870 => self.close_client(),
+            870..910 => self.send_reply(),
+            910..940 => self.change_keyspace(),
+            940..950 => self.make_unavailable(),
+            950..960 => self.set_quarantine(),
+            960..970 => self.configure(),
+            970..980 => self.cut_or_mend_link(),
+            980..985 => self.fail_over(),
+            985..990 => self.restart(),
+            _ => self.sync_replica(),
+        }
+    }
+
+    fn pass_time(&mut self) {
+        let ns = match self.random.u32(0..1_000) {
+            0..500 => 0,
+            500..800 => self.random.u64(0..5_000_000),
+            // Advances the clock to the exact time of a deadline.
+            800..950 => {
+                let engine = &self.master.engine;
+                let next = [engine.next_lease_timer(), engine.next_wait_timer()];
+                let next = next.into_iter().flatten().map(BootTime::as_ns);
+                next.map(|next| next.saturating_sub(self.now.boot.as_ns())).max().unwrap_or(0)
+            }
+            950..970 => self.quarantine_left().map_or(0, |left| left.get() * 1_000_000),
+            970..997 => self.random.u64(0..50_000_000),
+            _ => self.random.u64(0..4_000_000_000),
+        };
+        self.now.boot = BootTime::from_ns(self.now.boot.as_ns() + ns);
+        let mut wall = self.now.wall.as_unix_ms() + ns / 1_000_000;
+        if self.random.u32(0..500) == 0 {
+            wall = wall + self.random.u64(0..60_000) - self.random.u64(0..60_000);
+        }
+        self.now.wall = WallTime::from_unix_ms(wall);
+    }
+
+    fn keys(&mut self) -> (u32, Vec<&'static [u8]>) {
+        let db = self.random.u32(0..2);
+        let mut keys = KEYS.to_vec();
+        self.random.shuffle(&mut keys);
+        let count = if self.random.u32(0..8) == 0 { self.random.usize(2..=3) } else { 1 };
+        keys.truncate(count);
+        if self.random.u32(0..500) == 0 {
+            keys.push(keys[0]);
+        }
+        (db, keys)
+    }
+
+    fn owner(&mut self) -> &'static [u8] {
+        OWNERS[self.random.usize(0..OWNERS.len())]
+    }
+
+    fn time(&mut self) -> Millis {
+        let longest = if self.random.u32(0..10) == 0 { 10_000 } else { 40 };
+        Millis::new(self.random.u64(1..=longest))
+    }
+
+    fn sometimes<T>(&mut self, one_in: u32, value: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        (self.random.u32(0..one_in) == 0).then(|| value(self))
+    }
+
+    /// Returns the token of a random hold, or 1 if there is no hold.
+    fn token(&mut self) -> Token {
+        let known: Vec<Token> = self.naive.holds.iter().map(|hold| hold.token).collect();
+        self.random.choice(known).unwrap_or(Token::new(1).expect("one is a token"))
+    }
+
+    /// Updates the reference model to the current time, before the test compares the model with the
+    /// engine.
+    fn prepare(&mut self, effects: &[Seen]) {
+        self.naive.now = self.now.boot;
+        self.naive.quarantine = self.quarantine_left();
+        self.naive.stall_until = self.stall_until();
+        self.naive.settings = self.settings;
+        self.naive.finds_deadlocks = self.settings.deadlock_check && !self.has_swapped;
+        self.naive.settle();
+        assert!(
+            self.naive.granted.is_empty(),
+            "granted against the rules: {:?}",
+            self.naive.granted
+        );
+        for (key, effect) in effects {
+            if let Effect::Granted { token, .. } = effect {
+                self.naive.granted.push((key.clone().expect("a key is named"), *token));
+            }
+        }
+    }
+
+    fn stall_until(&self) -> Option<BootTime> {
+        let end = self.master.stall_end(self.now.boot).filter(|_| self.settings.quarantine);
+        end.map(|end| end.after(Millis::new(2_000)))
+    }
+
+    fn quarantine_left(&self) -> Option<Millis> {
+        let until = self.stall_until().max(self.quarantine_until)?;
+        (self.now.boot < until).then(|| self.now.boot.until(until))
+    }
+
+    /// Compares the engine's replies to waiting connections with the expected replies.
+    fn compare(&mut self, effects: &[Seen]) {
+        let mut granted: Vec<(ClientId, Reply)> = effects
+            .iter()
+            .filter_map(|(_, effect)| match effect {
+                Effect::Reply { client, reply } => Some((*client, reply.clone())),
+                _ => None,
+            })
+            .collect();
+        let mut expected = std::mem::take(&mut self.naive.replies);
+        granted.sort_by_key(|it| it.0);
+        expected.sort_by_key(|it| it.0);
+        assert_eq!(granted, expected, "the replies to waiters (left: engine, right: rules)");
+        for (client, reply) in granted {
+            let client = self.clients.iter_mut().find(|it| it.id == client).expect("it is known");
+            assert_eq!(client.state, State::Waits, "a connection that does not wait got a reply");
+            let is_granted = matches!(reply, Reply::Token(_));
+            client.state = if is_granted { State::IsUndelivered } else { State::Idle };
+        }
+    }
+
+    /// Runs the background work of a server that accepts writes: ends expired leases and grants
+    /// free locks.
+    fn work(&mut self) {
+        let (now, max) = (self.now, self.random.usize(1..4));
+        let mut all = all_of(|| self.master.expire(now, max));
+        all.extend(all_of(|| self.master.grant_next(now)));
+        self.after_work(&all);
+        self.has_swapped &= self.naive.quarantine.is_some();
+        self.time_out();
+        // When a request for an exclusive lock times out, the shared requests behind it may be able
+        // to join the current holders.
+        let mut all = all_of(|| self.master.expire(now, max));
+        all.extend(all_of(|| self.master.grant_next(now)));
+        self.after_work(&all);
+        all_of(|| self.master.reclaim(now, max as u32));
+        self.master.turn(now);
+        self.replica.turn(now);
+        for (key, id) in &self.master.keys {
+            let lock = self.master.engine.lock(*id);
+            let is_held = |it: &Hold| now.boot < it.locked_until();
+            assert!(lock.is_none_or(|it| it.holds.iter().all(is_held)), "nothing-left: {key:?}");
+        }
+    }
+
+    fn after_work(&mut self, effects: &[Seen]) {
+        self.log(&("background", effects));
+        self.prepare(effects);
+        self.naive.work();
+        self.compare(effects);
+    }
+
+    /// Ends the waits that have timed out. Waits time out even while the server rejects writes.
+    fn time_out(&mut self) {
+        self.prepare(&[]);
+        let now = self.now;
+        let all = all_of(|| self.master.time_out(now, 2));
+        self.log(&("time out", &all));
+        let mut replies = BTreeMap::new();
+        for waiter in 0..self.naive.waiters.len() {
+            let clients = self.naive.waiters[waiter].connections.iter().map(|it| it.client);
+            replies.extend(clients.map(|client| (client, self.naive.timeout_reply(waiter))));
+        }
+        let ended = self.naive.overdue();
+        let gone = self.naive.time_out(self.master.is_paused);
+        for &client in &gone {
+            self.naive.replies.push((client, replies[&client].clone()));
+        }
+        // The reply tells whether the lock was free and the waiter was next in the queue. If several waits time out at once, their replies depend on the order in which the
+        // engine ends the waits. The reference model cannot predict the order of timeouts, so the
+        // test copies the engine's replies into the model.
+        if ended > 1 || self.has_swapped {
+            self.naive.replies = all
+                .iter()
+                .filter_map(|(_, effect)| match effect {
+                    Effect::Reply { client, reply } if gone.contains(client) => {
+                        Some((*client, reply.clone()))
+                    }
+                    _ => None,
+                })
+                .collect();
+            assert_eq!(self.naive.replies.len(), gone.len(), "some waits did not end");
+        }
+        self.naive.refuse_unconfirmed();
+        self.compare(&all);
+    }
+
+    fn key(&mut self) -> Key {
+        (self.random.u32(0..2), KEYS[self.random.usize(0..KEYS.len())].into())
+    }
+
+    fn change_keyspace(&mut self) {
+        let (key, to) = (self.key(), self.key());
+        self.prepare(&[]);
+        let holds = &mut self.naive.holds;
+        let command = match self.random.u32(0..10) {
+            0..5 => {
+                holds.retain(|hold| hold.key != key);
+                Command::Del(key)
+            }
+            5..7 if key != to && self.master.keys.contains_key(&key) => {
+                holds.retain(|hold| hold.key != key && hold.key != to);
+                Command::Rename(key, to)
+            }
+            7 => {
+                holds.retain(|hold| hold.key.0 != key.0);
+                Command::Flush(Some(key.0))
+            }
+            8 => {
+                holds.clear();
+                Command::Flush(None)
+            }
+            _ => {
+                holds.iter_mut().for_each(|hold| hold.key.0 = 1 - hold.key.0);
+                let tokens = std::mem::take(&mut self.naive.largest).into_iter();
+                self.naive.largest = tokens.map(|((db, key), it)| ((1 - db, key), it)).collect();
+                self.has_swapped = true;
+                Command::Swap(0, 1)
+            }
+        };
+        self.log(&command);
+        let effects = self.master.execute(self.now, command);
+        self.compare(&effects);
+    }
+
+    fn make_unavailable(&mut self) {
+        let key = self.key();
+        let reason = self.random.choice([Unavailable::WrongType, Unavailable::Moved]);
+        let reason = reason.expect("there is a choice");
+        let event = Event::KeyUnavailable { db: key.0, key: &key.1, reason };
+        let (_, effects) = self.master.step(self.now, event);
+        self.log(&(event, &effects));
+        self.prepare(&effects);
+        self.naive.make_unavailable(&key, reason);
+        self.compare(&effects);
+    }
+}

@@ -1,0 +1,207 @@
+//! What happens to the servers: settings, quarantine, restarts, failovers, synchronization.
+
+use crate::World;
+use crate::support::naive::{self, Naive};
+use crate::support::server::{Command, Server};
+use redis_lock_core::{
+    AsyncLoad, BootTime, Bytes, ClientId, Event, Millis, Refusal, Reply, Settings, Stage, Token,
+    Unavailable,
+};
+
+impl World {
+    pub fn set_quarantine(&mut self) {
+        let until = self.sometimes(2, Self::time).map(|time| self.now.boot.after(time));
+        self.quarantine(until.map(|until| until.max(self.naive.doubt_until.unwrap_or_default())));
+    }
+
+    fn quarantine(&mut self, until: Option<BootTime>) {
+        self.quarantine_until = until;
+        if until.is_none() {
+            self.naive.doubt_until = None;
+            self.naive.closed.retain(|it| *it != ClientId::ELSEWHERE);
+        }
+        self.log(&("quarantine", until));
+        let _ = self.master.step(self.now, Event::Quarantine(until));
+    }
+
+    pub fn configure(&mut self) {
+        self.settings = Settings {
+            max_waiters: self.random.usize(0..10),
+            max_connections: self.random.usize(5..15),
+            max_queued: self.random.usize(0..10),
+            deadlock_check: self.random.u32(0..4) != 0,
+            replicate_queue: self.random.u32(0..4) != 0,
+            quarantine: self.random.bool(),
+            confirm_grants: self.random.bool(),
+            is_cluster: self.random.bool(),
+            ..Settings::default()
+        };
+        let _ = self.master.step(self.now, Event::Configure(self.settings));
+    }
+
+    pub fn cut_or_mend_link(&mut self) {
+        if self.master.engine.has_departures() {
+            return;
+        }
+        self.cut_off = match self.cut_off {
+            None => Some(self.now.boot),
+            Some(since) => {
+                self.lag = self.lag.max(since.until(self.now.boot));
+                None
+            }
+        };
+    }
+
+    /// Promotes the replica. All commands that the replica has not received are lost.
+    pub fn fail_over(&mut self) {
+        // The master may not have told the replica yet which waiters have left the queues.
+        if self.master.engine.has_departures() {
+            return;
+        }
+        let doubt_until = self.sometimes(2, Self::time).map(|time| self.now.boot.after(time));
+        self.log(&("failover", doubt_until));
+        // Some servers end all waits before they report their new role.
+        if self.random.bool() {
+            (0..self.clients.len()).for_each(|index| self.end_wait_of(index));
+        }
+        let (_, effects) = self.master.step(self.now, Event::Demoted);
+        self.prepare(&[]);
+        let demoted = Reply::Refused(Refusal::Unavailable(Unavailable::Demoted));
+        self.naive
+            .replies
+            .extend(self.naive.withheld.iter().map(|it| (it.client, demoted.clone())));
+        self.master.is_paused = false;
+        for key in self.naive.waiters.iter().flat_map(|it| it.keys.clone()).collect::<Vec<_>>() {
+            self.naive.make_unavailable(&key, Unavailable::Demoted);
+        }
+        self.compare(&effects);
+        std::mem::swap(&mut self.master, &mut self.replica);
+        self.forget_lost_tokens(if self.settings.is_cluster { 2_000 } else { 15_000 });
+        let _ = self.master.step(self.now, Event::Configure(self.settings));
+        let _ = self.master.step(self.now, Event::Promoted { doubt_until });
+        let copies = std::mem::take(&mut self.copies);
+        self.adopt(doubt_until, copies);
+        if doubt_until.is_some() {
+            self.quarantine(doubt_until);
+        }
+        self.load_replica();
+    }
+
+    /// Removes tokens from the reference model if a restarted or promoted server may issue smaller
+    /// tokens. The timestamp of the server's next token is at least `jump_ms` milliseconds ahead of
+    /// the clock. A lost token can be larger than the first new token only after RAISE, or after
+    /// two restarts in a row.
+    fn forget_lost_tokens(&mut self, jump_ms: u64) {
+        let known = self.master.engine.tokens().stored().largest;
+        let known = Token::new(known.max(1)).expect("it is in range").issued_at().as_unix_ms();
+        let reach = self.now.wall.as_unix_ms() + jump_ms;
+        let reach = if known < reach { reach } else { known + jump_ms };
+        self.naive.largest.retain(|_, token| token.issued_at().as_unix_ms() < reach);
+    }
+
+    /// Restarts the master with its saved locks and waiters.
+    pub fn restart(&mut self) {
+        self.log(&"restart");
+        let mut server = Server::default();
+        let _ = server.step(self.now, Event::Configure(self.settings));
+        let _ = server.step(self.now, Event::LoadTokens(self.master.engine.tokens().stored()));
+        for command in self.master.dump(self.now) {
+            server.execute(self.now, command);
+        }
+        self.master = server;
+        self.forget_lost_tokens(2_000);
+        self.master.start(self.now);
+        let waiters = self.replicated();
+        self.adopt(None, waiters);
+        self.load_replica();
+    }
+
+    /// Returns the waiters that a server restores from an RDB file or in a full synchronization.
+    /// After SWAPDB, an owner can wait for a lock that it already holds. When a server loads a
+    /// lock, it removes the lock's holders from the wait queue.
+    fn replicated(&mut self) -> Vec<naive::Waiter> {
+        self.naive.joined.clear();
+        let holds = |it: &naive::Waiter| {
+            let locks = it.keys.iter().filter_map(|key| self.master.keys.get(key));
+            let locks = locks.filter_map(|id| self.master.engine.lock(*id));
+            let mut holds = locks.flat_map(|lock| lock.holds.iter());
+            holds.any(|hold| *hold.owner == *it.owner && hold.stage() == Stage::Live)
+        };
+        let waiters = self.naive.waiters.iter().filter(|it| it.is_replicated && !holds(it));
+        waiters.cloned().collect()
+    }
+
+    /// Rebuilds the reference model from the locks of the current master and from the given
+    /// waiters.
+    fn adopt(&mut self, doubt_until: Option<BootTime>, waiters: Vec<naive::Waiter>) {
+        self.master.sent.clear();
+        self.new_clients();
+        self.quarantine_until = None;
+        self.has_swapped = true;
+        let (largest, last_waiter) =
+            (std::mem::take(&mut self.naive.largest), self.naive.last_waiter);
+        self.naive = Naive { doubt_until, largest, last_waiter, ..Naive::default() };
+        let now = self.now.boot;
+        self.naive.waiters = waiters.into_iter().map(|waiter| waiter.restored(now)).collect();
+        self.naive.closed.extend(doubt_until.map(|_| ClientId::ELSEWHERE));
+        for (key, id) in &self.master.keys {
+            let holds = self.master.engine.lock(*id).map(|lock| lock.holds.iter());
+            self.naive.holds.extend(holds.into_iter().flatten().map(|hold| naive::Hold {
+                key: key.clone(),
+                owner: Bytes::from(&*hold.owner),
+                token: hold.token,
+                until: hold.until,
+                is_cooling: hold.stage() == Stage::Cooling,
+                mode: hold.mode(),
+                cooldown: hold.terms().cooldown,
+                session: hold.terms().session,
+                delivery: naive::Delivery::default(),
+            }));
+        }
+    }
+
+    pub fn sync_replica(&mut self) {
+        if self.random.bool() {
+            // The replica aborts a full synchronization just before the end. The replica keeps its
+            // old locks, but the synchronization has already replaced its wait queues.
+            let _ = self.replica.step(self.now, Event::AsyncLoad(AsyncLoad::Started));
+            let tokens = self.master.engine.tokens().stored();
+            let _ = self.replica.step(self.now, Event::LoadTokens(tokens));
+            let old = std::mem::take(&mut self.replica.keys);
+            for command in self.master.dump(self.now) {
+                self.replica.execute(self.now, command);
+            }
+            self.copies = self.replicated();
+            self.replica.keys = old;
+            let _ = self.replica.step(self.now, Event::AsyncLoad(AsyncLoad::Aborted));
+            if self.random.bool() && !self.master.engine.has_departures() {
+                return self.fail_over();
+            }
+        }
+        self.load_replica();
+    }
+
+    /// Runs a full synchronization of the replica.
+    fn load_replica(&mut self) {
+        let is_async = self.random.bool();
+        self.log(&("full synchronization", is_async));
+        if is_async {
+            let _ = self.replica.step(self.now, Event::AsyncLoad(AsyncLoad::Started));
+            self.replica.keys.clear();
+        } else {
+            self.replica.execute(self.now, Command::Flush(None));
+        }
+        let _ =
+            self.replica.step(self.now, Event::LoadTokens(self.master.engine.tokens().stored()));
+        for command in self.master.dump(self.now) {
+            self.replica.execute(self.now, command);
+        }
+        if is_async {
+            let _ = self.replica.step(self.now, Event::AsyncLoad(AsyncLoad::Completed));
+        }
+        self.master.sent.clear();
+        self.copies = self.replicated();
+        self.cut_off = None;
+        self.lag = Millis::ZERO;
+    }
+}

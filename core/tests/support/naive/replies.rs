@@ -1,0 +1,148 @@
+//! Replies on their way: withheld for a replica, written, or lost.
+
+use super::{Key, Naive, cool};
+use redis_lock_core::{BootTime, ClientId, Millis, Refusal, Reply, Token, Unconfirmed};
+
+/// A positive reply that waits for a replica.
+pub struct Withheld {
+    pub client: ClientId,
+    reply: Reply,
+    refusal: Unconfirmed,
+    deadline: BootTime,
+    offset: Option<u64>,
+}
+
+/// What the owner of a hold has heard, and may still hear.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Delivery {
+    /// The connections that can still tell the owner of a grant.
+    pub receivers: Vec<ClientId>,
+    /// The end of the lease and the cooldown without that grant.
+    before: (BootTime, Millis),
+    is_abandoned: bool,
+    /// The end of the lease on which the owner relies.
+    told: BootTime,
+    /// The leases in the replies that have not arrived yet.
+    promised: Vec<(ClientId, BootTime)>,
+}
+
+impl Delivery {
+    pub fn new(receivers: &[ClientId], until: BootTime, kept_until: BootTime) -> Self {
+        let promised = receivers.iter().map(|client| (*client, until)).collect();
+        let before = (kept_until, Millis::ZERO);
+        Self { receivers: receivers.to_vec(), before, promised, ..Self::default() }
+    }
+
+    /// Records the lease in a reply that waits for a replica on `client`, or is sent at once.
+    pub fn promise(&mut self, client: Option<ClientId>, until: BootTime) {
+        match client {
+            Some(client) => self.promised.push((client, until)),
+            None => self.told = self.told.max(until),
+        }
+    }
+
+    /// An owner that sends EXACT relies on no more than the new lease.
+    pub fn shorten(&mut self, until: BootTime) {
+        self.told = self.told.min(until);
+        self.promised.iter_mut().for_each(|it| it.1 = it.1.min(until));
+    }
+}
+
+impl Naive {
+    pub(super) fn withhold(
+        &mut self,
+        client: Option<ClientId>,
+        reply: Reply,
+        refusal: Unconfirmed,
+    ) -> Reply {
+        let Some(client) = client else { return reply };
+        let deadline = self.now.after(Millis::new(1_000));
+        self.withheld.push(Withheld { client, reply, refusal, deadline, offset: None });
+        Reply::Blocked
+    }
+
+    /// Prepares a repeated ACQUIRE, after which the hold has this token.
+    pub(super) fn await_repeat(&mut self, hold: usize, token: Token) {
+        let hold = &mut self.holds[hold];
+        if self.confirms.is_none() || token != hold.token {
+            hold.delivery.receivers.clear();
+        }
+        if hold.delivery.receivers.is_empty() {
+            hold.delivery.before = (hold.until, hold.cooldown);
+        }
+        hold.delivery.receivers.extend(self.confirms);
+    }
+
+    /// Answers the requests whose changes a replica has confirmed in time.
+    pub fn report(&mut self, offset: u64, confirmed: Option<u64>) {
+        self.withheld.iter_mut().for_each(|it| it.offset = it.offset.or(Some(offset)));
+        let is_ready = |it: &mut Withheld| it.offset <= confirmed && self.now <= it.deadline;
+        for it in self.withheld.extract_if(.., is_ready).collect::<Vec<_>>() {
+            if it.reply == Reply::Yes {
+                self.reply_sent(it.client);
+            }
+            self.replies.push((it.client, it.reply));
+        }
+    }
+
+    /// Refuses the requests that no replica has confirmed in time.
+    pub fn refuse_unconfirmed(&mut self) {
+        let overdue = self.withheld.iter().filter(|it| it.deadline <= self.now);
+        for client in overdue.map(|it| it.client).collect::<Vec<_>>() {
+            self.wait_ends(client, false);
+        }
+    }
+
+    /// Ends the wait of a connection without success, and loses a token that is on its way. If the
+    /// connection stays open, a demotion may follow, which preserves replicated positions.
+    pub fn wait_ends(&mut self, client: ClientId, is_open: bool) {
+        for waiter in &mut self.waiters {
+            if waiter.connections.extract_if(.., |it| it.client == client).count() > 0 {
+                self.replies.push((client, Reply::Nil));
+                let stays = is_open && waiter.is_replicated;
+                waiter.kept_until = waiter.kept_until.or(stays.then(BootTime::default));
+            }
+        }
+        self.drop_the_gone();
+        for it in self.withheld.extract_if(.., |it| it.client == client) {
+            self.replies.push((client, Reply::Refused(Refusal::Unconfirmed(it.refusal))));
+        }
+        for delivery in self.holds.iter_mut().map(|hold| &mut hold.delivery) {
+            delivery.is_abandoned |= delivery.receivers == [client];
+            delivery.receivers.retain(|it| *it != client);
+            delivery.promised.retain(|it| it.0 != client);
+        }
+    }
+
+    pub fn reply_sent(&mut self, client: ClientId) {
+        for delivery in self.holds.iter_mut().map(|hold| &mut hold.delivery) {
+            if delivery.receivers.contains(&client) {
+                delivery.receivers.clear();
+            }
+            for (_, until) in delivery.promised.extract_if(.., |it| it.0 == client) {
+                delivery.told = delivery.told.max(until);
+            }
+        }
+    }
+
+    /// Ends what connections have left behind on `keys`, or on all keys.
+    pub fn clean_up(&mut self, keys: Option<&[Key]>) {
+        let now = self.now;
+        for hold in self.holds.iter_mut().filter(|it| keys.is_none_or(|all| all.contains(&it.key)))
+        {
+            let is_closed = hold.session.is_some_and(|it| self.closed.contains(&it));
+            if is_closed {
+                cool(hold, now);
+            }
+            if std::mem::take(&mut hold.delivery.is_abandoned) {
+                let (until, cooldown) = hold.delivery.before;
+                let until = if hold.is_cooling { until.after(cooldown) } else { until };
+                (hold.until, hold.cooldown) = (hold.until.min(until), cooldown);
+                let promised = hold.delivery.promised.iter().map(|it| it.1);
+                let relied = promised.fold(hold.delivery.told, BootTime::max);
+                assert!(hold.is_cooling || relied <= until.max(now), "never-early: {hold:?}");
+            }
+        }
+        self.settle();
+    }
+}
