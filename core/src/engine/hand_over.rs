@@ -127,12 +127,8 @@ impl Engine {
             let holds = token.clone().map(|token| self.expect(client, keys, token, before));
             let reply = token.clone().map_or_else(Reply::Refused, Reply::Token);
             if token.is_ok() && self.settings.confirm_grants {
-                self.withhold(
-                    now,
-                    Some(client),
-                    (keys, &waiter.owner),
-                    (reply, Unconfirmed::Grant),
-                );
+                let replies = (reply, Unconfirmed::Grant);
+                self.withhold(now, Some(client), (keys, &waiter.owner), replies);
             } else {
                 let reply = (reply, holds.unwrap_or_default());
                 self.connections.leave(client, reply, &mut self.queues, &mut self.out);

@@ -1,7 +1,6 @@
 //! Start, promotion and demotion, and what a server takes from its master or its files.
 
 use super::state::Engine;
-use crate::failover::doubt::Doubt;
 use crate::failover::role::{JUMP_AT_PROMOTION, JUMP_AT_START, JUMP_IN_CLUSTER};
 use crate::formats::{position::Position, record::Record};
 use crate::locks::hold::{ClientId, Stage};
@@ -53,7 +52,7 @@ impl Engine {
     /// Changes the settings. Switching `redislock.confirm-grants` on or off ends a doubt.
     pub(super) fn configure(&mut self, settings: Settings) {
         if self.settings.confirm_grants != settings.confirm_grants {
-            self.doubt = Doubt::default();
+            (self.doubt, self.told) = Default::default();
             self.queues.mark_all_ready();
         }
         self.settings = settings;

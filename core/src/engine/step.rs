@@ -13,11 +13,9 @@ impl Engine {
         let before = cfg!(debug_assertions).then(|| self.own_holds(now, &event));
         let reply = self.apply(now, &event);
         before.into_iter().for_each(|before| self.audit(now, &event, &reply, before));
-        if !self.told.is_empty() {
-            for effect in &self.out.effects {
-                if let Effect::Ended { lock, token, .. } = effect {
-                    self.told.remove(&(*lock, *token));
-                }
+        for effect in self.out.effects.iter().take_while(|_| self.settings.confirm_grants) {
+            if let Effect::Ended { lock, token, .. } = effect {
+                self.told.remove(&(*lock, *token));
             }
         }
         let has_new_work = std::mem::take(&mut self.queues.has_new_work) || self.has_leftovers();

@@ -199,8 +199,8 @@ impl Locks {
     }
 
     pub(super) fn remove(&mut self, id: LockId) -> Option<Lock> {
-        let lock = self.table.remove(id)?;
-        if self.table.shrink() {
+        let (lock, has_shrunk) = self.table.remove(id)?;
+        if has_shrunk {
             self.leases = Timers::default();
         }
         Some(lock)

@@ -98,14 +98,10 @@ impl Table {
         self.0.get_mut(id.slot()).filter(|lock| lock.generation == id.generation())
     }
 
-    pub fn remove(&mut self, id: LockId) -> Option<Lock> {
+    /// Removes a lock. Also returns whether a large table is now empty, and has freed its memory.
+    pub fn remove(&mut self, id: LockId) -> Option<(Lock, bool)> {
         self.get(id)?;
-        self.0.remove(id.slot(), id.generation())
-    }
-
-    /// Frees the memory of a large table if no locks are left. Returns whether memory was freed.
-    pub fn shrink(&mut self) -> bool {
-        self.0.shrink()
+        Some((self.0.remove(id.slot(), id.generation())?, self.0.shrink()))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (LockId, &Lock)> {
@@ -145,7 +141,6 @@ mod tests {
                 assert!(table.remove(id).is_some());
                 stale.push(id);
             }
-            table.shrink();
             assert_eq!(table.slots(), 0);
         }
     }

@@ -229,8 +229,7 @@ impl Queues {
         spec: HoldSpec,
     ) -> WaiterId {
         self.last_arrival = now.as_ns().max(self.last_arrival + 1);
-        let queues: SmallVec<[QueueId; 4]> =
-            keys.iter().map(|at| self.find_or_add_queue(at)).collect();
+        let queues: SmallVec<_> = keys.iter().map(|at| self.find_or_add_queue(at)).collect();
         let id = self.waiters.insert(|_| Waiter {
             owner: owner.into(),
             spec,
@@ -340,8 +339,7 @@ impl Queues {
             self.departures.extend(records.collect::<Vec<_>>());
             self.has_new_work = true;
         }
-        let queues = self.waiters.get(id)?.queues.clone();
-        for queue in queues {
+        for queue in self.waiters.get(id)?.queues.clone() {
             if self.head(queue) == Some(id) {
                 self.mark_ready(queue);
             }
