@@ -31,7 +31,10 @@ fn after_a_refused_raise_the_same_request_tells_the_token() {
     trio.signal(&[1, 2], "STOP");
     for (command, token) in [("EXTEND", raised), ("ACQUIRE", raised + 8_000)] {
         let error = master.error_of(&format!("LOCK.{command} k alice 60000 RAISE {token}"));
-        assert!(error.starts_with("NOREPLICAS ") && error.contains("repeat the request"), "{error}");
+        assert!(
+            error.starts_with("NOREPLICAS ") && error.contains("repeat the request"),
+            "{error}"
+        );
     }
     trio.signal(&[1, 2], "CONT");
     let request = format!("LOCK.EXTEND k alice 60000 RAISE {raised}");
@@ -99,7 +102,8 @@ fn a_subscriber_that_cannot_wait_hears_what_holds() {
     let mut at = alone();
     at.check("alice: HELLO 3");
     at.check("alice: SUBSCRIBE news -> [subscribe, news, 1]");
-    let word = if Version::of(&mut at.client).lets_subscribers_wait() { "NOREPLICAS" } else { "ERR" };
+    let word =
+        if Version::of(&mut at.client).lets_subscribers_wait() { "NOREPLICAS" } else { "ERR" };
     let error = at.call("alice", "LOCK.EXTEND k alice 30000 EXACT");
     assert!(error.starts_with(word) && error.contains("the shorter"), "{error}");
     at.check(&format!("alice: LOCK.ACQUIRE free alice 60000 -> {word} ..."));

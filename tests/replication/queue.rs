@@ -58,7 +58,7 @@ fn joining_and_leaving_is_propagated_but_renewals_are_not() {
         replica: -> [LOCK._QUEUE k 0 k bob leaves]
         dave: CLOSE
         LOCK.INFO k => [role, master, mode, exclusive, limit, nil, holders, 1, waiters, 1, ...
-        replica: -> [LOCK._QUEUE k 0 k l dave leaves]
+        replica: -> [MULTI, LOCK._QUEUE k 0 k dave leaves, LOCK._QUEUE l 0 l dave leaves, EXEC]
 
         # LOCK._GRANT also removes `carol` from the replica's wait queue.
         LOCK.RELEASE k alice                                    -> 1
