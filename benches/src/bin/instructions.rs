@@ -89,6 +89,8 @@ fn commands(connection: &mut Connection) -> Result<Vec<Row>> {
     let set = format!("SET lock:# {OWNER} NX PX 600000");
     let set_with_token = format!("EVALSHA {with_token} 2 lock:# tokens {OWNER} 600000");
     let acquire = format!("LOCK.ACQUIRE lock:# {OWNER} 600000");
+    // More keys would move the next rehashing of the keyspace into the row of GET.
+    let held = "lock:held-by-some";
     let none = String::new;
     Ok(vec![
         ("PING", none(), "PING".into(), "+PONG"),
@@ -99,6 +101,12 @@ fn commands(connection: &mut Connection) -> Result<Vec<Row>> {
             "LOCK.ACQUIRE, held by another owner",
             acquire.clone(),
             "LOCK.ACQUIRE lock:# other 600000".into(),
+            "$-1",
+        ),
+        (
+            "`SET NX PX`, held by another owner",
+            format!("SET {held} {OWNER} NX PX 600000"),
+            format!("SET {held} other NX PX 600000"),
             "$-1",
         ),
         (
@@ -140,8 +148,12 @@ fn count(
     let counts = folder.canonicalize()?.join("counts");
     let output = format!("--callgrind-out-file={}", counts.display());
     let valgrind = ["valgrind", "-q", "--tool=callgrind", "--trace-children=yes", &output];
-    let command = [&valgrind, &[arguments.server.as_str()][..]].concat();
-    let server = Server::start(&command, module, &[options, &["--hz", "1"]].concat())?;
+    // The server's cron runs by the clock, so it would add more instructions on a busy machine. It
+    // is not counted, and must not take over the rehashing from the commands.
+    let without_cron = ["--toggle-collect=serverCron", "--collect-atstart=yes"];
+    let options = [options, &["--hz", "1", "--activerehashing", "no"]].concat();
+    let command = [&valgrind[..], &without_cron, &[arguments.server.as_str()]].concat();
+    let server = Server::start(&command, module, &options)?;
     let control =
         |word| Program::new("vgdb").arg(format!("--pid={}", server.pid())).arg(word).output();
 
