@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 const KEYS: u64 = 200_000;
 const KEYS_IN_MEMORY: u64 = 1_000_000;
+/// An owner that is as long as [`OWNER`], and holds no lock.
+const OTHER_OWNER: &str = "6ba7b810-9dad-11d1-80b4-#";
 const WAITING_CLIENTS: u64 = 50;
 const HAND_OVERS: u64 = 20_000;
 /// The number of parts of a measurement. Each part measures redis-lock, then the alternative.
@@ -60,6 +62,7 @@ enum Side {
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
     Acquire,
+    FailedTry,
     Release,
     AcquireAndRelease,
     HandOver,
@@ -71,8 +74,9 @@ const SETTINGS: [(&str, Setting); 3] = [
     ("one replica", Setting::Replica),
 ];
 
-const OPERATIONS: [(&str, Operation); 4] = [
+const OPERATIONS: [(&str, Operation); 5] = [
     ("ACQUIRE / `SET NX PX`", Operation::Acquire),
+    ("ACQUIRE of a held lock / `SET NX PX`", Operation::FailedTry),
     ("RELEASE / compare and delete in Lua", Operation::Release),
     ("ACQUIRE and RELEASE / the same in Lua, with a token", Operation::AcquireAndRelease),
     ("hand-over to a waiting client / `BLPOP`", Operation::HandOver),
@@ -188,6 +192,14 @@ impl Workload {
         };
         let commands = match (operation, side) {
             (Operation::Acquire, _) => vec![acquire],
+            (Operation::FailedTry, _) => {
+                connection.run(&[acquire], 0..KEYS)?;
+                let words = match side {
+                    Side::Ours => format!("LOCK.ACQUIRE lock:# {OTHER_OWNER} 600000"),
+                    Side::Theirs => format!("SET lock:# {OTHER_OWNER} NX PX 600000"),
+                };
+                vec![Command::new(&words, "$-1")]
+            }
             (Operation::Release, _) => {
                 connection.run(&[acquire], 0..KEYS)?;
                 vec![release]
