@@ -5,6 +5,7 @@ use crate::server::Name;
 use crate::server::command::{Arg, ArgKind, Command};
 use crate::state;
 use redis_lock_core::{KeyRef, MAX_OWNER, Millis, Mode, Token};
+use smallvec::SmallVec;
 use std::ffi::CStr;
 
 /// The maximum number of keys in one command.
@@ -22,19 +23,23 @@ pub const NOTIFY: Arg = Arg::option(c"NOTIFY", c"channel", ArgKind::String);
 pub const TOKEN: Arg = Arg::option(c"TOKEN", c"token", ArgKind::Integer);
 pub const COUNT: Arg = Arg::option(c"COUNT", c"count", ArgKind::Integer).shown_as(c"n");
 
+const MAX_OPTION: usize = 16;
+/// The name of an option in upper case.
+type OptionName = SmallVec<[u8; MAX_OPTION]>;
+
 /// The arguments of a command, which are read one after another.
 pub struct Arguments<'call> {
     command: &'static Command,
     all: &'call [Name<'call>],
     next: usize,
-    /// The options that [`Arguments::new_option`] has returned.
-    options: Vec<Vec<u8>>,
+    /// The options that [`Arguments::new_option`] has returned, as the client wrote them.
+    options: SmallVec<[&'call [u8]; 4]>,
 }
 
 impl<'call> Arguments<'call> {
     /// Starts reading at the first argument after the command name.
     pub fn new(command: &'static Command, all: &'call [Name<'call>]) -> Self {
-        Self { command, all, next: 1, options: Vec::new() }
+        Self { command, all, next: 1, options: SmallVec::new() }
     }
 
     /// Returns the next argument, or `None` if there are no more arguments.
@@ -60,28 +65,35 @@ impl<'call> Arguments<'call> {
     }
 
     /// Returns the next option in upper case, or `None` if there are no more arguments.
-    pub fn option(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        const MAX_OPTION: usize = 16;
+    pub fn option(&mut self) -> Result<Option<OptionName>, Error> {
         match self.next().map(Name::bytes) {
             None => Ok(None),
-            Some(option) if option.len() <= MAX_OPTION => Ok(Some(option.to_ascii_uppercase())),
+            Some(option) if option.len() <= MAX_OPTION => {
+                let mut option = OptionName::from_slice(option);
+                option.make_ascii_uppercase();
+                Ok(Some(option))
+            }
             Some(_) => Err(self.not_an_option()),
         }
     }
 
     /// Like [`Arguments::option`], but returns an error if an option appears twice.
-    pub fn new_option(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    pub fn new_option(&mut self) -> Result<Option<OptionName>, Error> {
         let Some(option) = self.option()? else { return Ok(None) };
-        if self.options.contains(&option) {
+        if self.has(&option) {
             return Err(Error::OptionTwice(option.escape_ascii().to_string()));
         }
-        self.options.push(option.clone());
+        self.options.push(self.all[self.next - 1].bytes());
         Ok(Some(option))
+    }
+
+    fn has(&self, option: &[u8]) -> bool {
+        self.options.iter().any(|known| known.eq_ignore_ascii_case(option))
     }
 
     /// Returns an error if the client has used both options.
     pub fn exclude(&self, a: &'static str, b: &'static str) -> Result<(), Error> {
-        let has = |name: &str| self.options.iter().any(|option| option == name.as_bytes());
+        let has = |name: &str| self.has(name.as_bytes());
         if has(a) && has(b) { Err(Error::Exclusive(a, b)) } else { Ok(()) }
     }
 
@@ -221,15 +233,19 @@ fn integer(bytes: &[u8]) -> Option<i64> {
         [b'1'..=b'9', ..] => true,
         _ => false,
     };
-    if !is_canonical {
+    // Up to 19 digits fit into a `u64`, so the loop needs no checks for overflow.
+    if !is_canonical || digits.len() > 19 {
         return None;
     }
-    // Accumulates a negative number, because `i64::MIN` has no positive counterpart.
-    let negative = digits.iter().try_fold(0_i64, |number, digit| {
-        let digit = digit.is_ascii_digit().then(|| i64::from(digit - b'0'))?;
-        number.checked_mul(10)?.checked_sub(digit)
+    let number = digits.iter().try_fold(0_u64, |number, digit| {
+        let digit = digit.is_ascii_digit().then(|| u64::from(digit - b'0'))?;
+        Some(number.wrapping_mul(10).wrapping_add(digit))
     })?;
-    if digits.len() < bytes.len() { Some(negative) } else { negative.checked_neg() }
+    if digits.len() < bytes.len() {
+        0_i64.checked_sub_unsigned(number)
+    } else {
+        number.try_into().ok()
+    }
 }
 
 /// Returns the syntax of a command, such as `LOCK.FENCE key [token]`.
@@ -275,7 +291,7 @@ mod tests {
         for (bytes, number) in good {
             assert_eq!(integer(bytes), Some(number), "{}", bytes.escape_ascii());
         }
-        let bad: [&[u8]; 14] = [
+        let bad: [&[u8]; 16] = [
             b"",
             b"-",
             b"+1",
@@ -289,6 +305,8 @@ mod tests {
             b"1\0",
             b"\xff",
             b"9223372036854775808",
+            b"-9223372036854775809",
+            b"18446744073709551617",
             b"--1",
         ];
         for bytes in bad {
