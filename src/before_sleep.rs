@@ -149,7 +149,7 @@ fn grant_keys(ctx: Context<'_>, now: Now, db: u32, names: &[Name<'_>]) {
         opened.clear();
     }
     let only = opened.first().map(|key| (names[0], key));
-    effects::carry_out(ctx, now, only, output, Origin::Here);
+    effects::carry_out(ctx, now, only, &output, Origin::Here);
 }
 
 /// Replies to all waiting clients with an error after a panic has stopped the engine. A stopped

@@ -32,9 +32,7 @@ pub enum Origin {
 
 /// Applies an event that does not come from a command, and carries out its effects.
 pub fn apply(ctx: Context<'_>, now: Now, event: Event<'_>) {
-    if let Ok(output) = state::step(now, event) {
-        carry_out(ctx, now, None, output, Origin::Here);
-    }
+    let _ = state::step_then(now, event, |output| carry_out(ctx, now, None, output, Origin::Here));
 }
 
 /// Carries out the effects of an event in order. If the event changes only one key, the parameter
@@ -44,12 +42,15 @@ pub fn carry_out(
     ctx: Context<'_>,
     now: Now,
     at: Option<(Name<'_>, &Key<'_>)>,
-    output: Output,
+    output: &Output,
     origin: Origin,
 ) {
+    if output.effects.is_empty() {
+        return;
+    }
     if origin != Origin::Elsewhere {
-        stats::count(&output);
-        listeners::notify(&output);
+        stats::count(output);
+        listeners::notify(output);
     }
     for effects in output.effects.chunk_by(|_, next| !matches!(next, Effect::Key { .. })) {
         match (effects, at) {

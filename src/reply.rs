@@ -5,7 +5,7 @@ use crate::server::Reply;
 use redis_lock_core::Reply as EngineReply;
 
 /// Returns the reply for the client.
-pub fn to_client(reply: EngineReply) -> Reply {
+pub fn to_client(reply: &EngineReply) -> Reply {
     match reply {
         // Tokens are below 2^53.
         EngineReply::Token(token) => Reply::Integer(token.get() as i64),
@@ -13,7 +13,7 @@ pub fn to_client(reply: EngineReply) -> Reply {
         EngineReply::Yes => Reply::Integer(1),
         EngineReply::No => Reply::Integer(0),
         EngineReply::Blocked => Reply::Later,
-        EngineReply::Refused(refusal) => Error::Refused(refusal).into(),
+        EngineReply::Refused(refusal) => Error::Refused(refusal.clone()).into(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::server::{clock, global::Global, timer::Timer};
-use redis_lock_core::{BootTime, Engine, Event, Millis, Now, Output, Settings, WallTime};
+use redis_lock_core::{BootTime, Engine, Event, Millis, Now, Output, Reply, Settings, WallTime};
 use std::sync::LazyLock;
 
 struct State {
@@ -58,16 +58,30 @@ pub fn boot_now() -> BootTime {
 ///
 /// After a panic in the engine, every call fails, because the state of the locks is unknown.
 pub fn step(now: Now, event: Event<'_>) -> Result<Output, Error> {
+    step_then(now, event, |output| Output {
+        reply: std::mem::replace(&mut output.reply, Reply::Nil),
+        effects: std::mem::take(&mut output.effects),
+        has_new_work: output.has_new_work,
+    })
+}
+
+/// Like [`step`], but lends the output to `then`, which saves two copies of it.
+#[inline(always)]
+pub fn step_then<R>(
+    now: Now,
+    event: Event<'_>,
+    then: impl FnOnce(&mut Output) -> R,
+) -> Result<R, Error> {
+    if STATE.with(|state| std::mem::replace(&mut state.is_in_step, true)) {
+        return Err(Error::Stopped);
+    }
+    let mut output = STATE.with(|state| state.engine.step(now, event));
     STATE.with(|state| {
-        if std::mem::replace(&mut state.is_in_step, true) {
-            return Err(Error::Stopped);
-        }
-        let output = state.engine.step(now, event);
         state.is_in_step = false;
         state.has_work |= output.has_new_work;
         state.wake_if_late();
-        Ok(output)
-    })
+    });
+    Ok(then(&mut output))
 }
 
 /// Sends the engine an event that has no effects.
@@ -78,9 +92,7 @@ pub fn note(event: Event<'_>) {
 /// Sends the engine an event that has no effects. The caller passes the time, so [`note_at`] does
 /// not read the clocks.
 pub fn note_at(now: Now, event: Event<'_>) {
-    if let Ok(output) = step(now, event) {
-        debug_assert!(output.effects.is_empty(), "{output:?}");
-    }
+    let _ = step_then(now, event, |output| debug_assert!(output.effects.is_empty(), "{output:?}"));
 }
 
 /// Returns whether the engine has stopped after a panic.

@@ -57,7 +57,7 @@ pub fn answer(client: ClientId, reply: EngineReply) {
     if let Some(blocked) = blocked {
         let on_sent: Option<fn(u64)> =
             matches!(reply, EngineReply::Token(_)).then_some(token_was_answered);
-        blocked.answer(refusal.map_or_else(|| reply::to_client(reply), Reply::Error), on_sent);
+        blocked.answer(refusal.map_or_else(|| reply::to_client(&reply), Reply::Error), on_sent);
     }
 }
 

@@ -1,12 +1,12 @@
 //! `LOCK.ACQUIRE` and `LOCK.MACQUIRE`
 
 use super::arguments::{Arguments, KEY, KEYS, NOTIFY, NUMKEYS, OWNER, TTL};
-use super::dispatch::{self, check_channel, have_one_slot, open_to_change};
+use super::dispatch::{self, Target, check_channel, have_one_slot};
 use crate::error::Error;
 use crate::server::api::OwnedName;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{reply, state, stats, waiters};
+use crate::{state, stats, waiters};
 use redis_lock_core::{
     Acquire, ClientId, Event, HoldSpec, Millis, Mode, Refusal, Reply as EngineReply, Terms, Token,
     Wait,
@@ -105,6 +105,8 @@ pub fn run_for_several(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
     args.keys().and_then(|names| acquire(ctx, names, &mut args)).into()
 }
 
+// Inlining removes the loops over the keys from the command for one key.
+#[inline(always)]
 fn acquire<'call>(
     ctx: Context<'call>,
     names: &[Name<'call>],
@@ -120,7 +122,8 @@ fn acquire<'call>(
         }
     }
     let client = waiters::client_that_may_wait(ctx, options.block.is_some());
-    let target = open_to_change(ctx, names)?;
+    let mut target = Target::default();
+    target.open_to_change(ctx, names)?;
     let now = state::now();
     let wait = match (options.block, options.queue, client) {
         (_, Some(keep), _) => Wait::Queue { keep, notify: options.notify.map(Name::bytes) },
@@ -133,10 +136,12 @@ fn acquire<'call>(
     let spec = HoldSpec { ttl, terms: options.terms };
     let request = Acquire { client, keys: &target.keys, owner, spec, raise: options.raise, wait };
     let listener = options.notify.map(|channel| (owner, channel));
-    let mut reply = dispatch::run(ctx, now, &target, Event::Acquire(request), listener)?;
-    stats::count_request(&reply);
-    if let EngineReply::Refused(Refusal::Deadlock(cycle)) = &mut reply {
-        cycle.retain(|(owner, key)| dispatch::may_see_wait(ctx, owner, OwnedName::new(key).name()));
-    }
-    Ok(reply::to_client(reply))
+    dispatch::run(ctx, now, &target, Event::Acquire(request), listener, |reply| {
+        stats::count_request(reply);
+        if let EngineReply::Refused(Refusal::Deadlock(cycle)) = reply {
+            cycle.retain(|(owner, key)| {
+                dispatch::may_see_wait(ctx, owner, OwnedName::new(key).name())
+            });
+        }
+    })
 }

@@ -9,11 +9,12 @@ use crate::features::cluster::slot_of;
 use crate::server::api::{Access, OtherType};
 use crate::server::call::Permission;
 use crate::server::{Context, Key, Name, Reply};
-use crate::{listeners, state, waiters};
+use crate::{listeners, reply, state, waiters};
 use redis_lock_core::{Effect, Event, KeyRef, Now, Reply as EngineReply};
 use smallvec::SmallVec;
 
 /// The keys of a command.
+#[derive(Default)]
 pub struct Target<'call> {
     /// The name of each key, and the lock that is stored under it.
     pub keys: SmallVec<[KeyRef<'call>; 1]>,
@@ -26,6 +27,45 @@ impl<'call> Target<'call> {
     pub fn opened(&self) -> Option<(Name<'call>, &Key<'call>)> {
         self.only.as_ref().map(|(name, key)| (*name, key))
     }
+
+    /// Opens the keys of a command that changes locks. Returns an error if some of the keys may be
+    /// on another server. Returns an error on a replica, even with `replica-read-only no`, because
+    /// replicas issue no tokens.
+    ///
+    /// The caller provides the `Target`, because a returned one would be copied three times.
+    pub fn open_to_change(
+        &mut self,
+        ctx: Context<'call>,
+        names: &[Name<'call>],
+    ) -> Result<(), Error> {
+        if !state::is_master() {
+            return Err(Error::ReadOnly);
+        }
+        self.open(ctx, names, Access::Write)?;
+        let has_missing = names.len() > 1 && self.keys.iter().any(|key| key.lock.is_none());
+        if has_missing && is_cluster() && !has_all(ctx, names) {
+            return Err(Error::TryAgain);
+        }
+        Ok(())
+    }
+
+    fn open(
+        &mut self,
+        ctx: Context<'call>,
+        names: &[Name<'call>],
+        access: Access,
+    ) -> Result<(), Error> {
+        let db = ctx.db();
+        for name in names {
+            let key = ctx.open(*name, access);
+            let lock = lock_under(&key).map_err(|OtherType| Error::WrongType)?;
+            self.keys.push(KeyRef { db, key: name.bytes(), lock });
+            if names.len() == 1 {
+                self.only = Some((*name, key));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Opens the keys of a command. Returns an error if the value of a key is not a lock.
@@ -34,17 +74,8 @@ pub fn open<'call>(
     names: &[Name<'call>],
     access: Access,
 ) -> Result<Target<'call>, Error> {
-    let db = ctx.db();
-    let mut target = Target { keys: SmallVec::new(), only: None };
-    for name in names {
-        let key = ctx.open(*name, access);
-        let lock = lock_under(&key).map_err(|OtherType| Error::WrongType)?;
-        target.keys.push(KeyRef { db, key: name.bytes(), lock });
-        if names.len() == 1 {
-            target.only = Some((*name, key));
-        }
-    }
-    Ok(target)
+    let mut target = Target::default();
+    target.open(ctx, names, access).map(|()| target)
 }
 
 /// Returns a handler that runs `run` only if all keys are in the same cluster slot. `run` handles a
@@ -95,47 +126,34 @@ fn has_all(ctx: Context<'_>, names: &[Name<'_>]) -> bool {
     is_here(names) || !is_here(&names[..1])
 }
 
-/// Opens the keys of a command that changes locks. Returns an error if some of the keys may be on
-/// another server. Returns an error on a replica, even with `replica-read-only no`, because replicas
-/// issue no tokens.
-pub fn open_to_change<'call>(
-    ctx: Context<'call>,
-    names: &[Name<'call>],
-) -> Result<Target<'call>, Error> {
-    if !state::is_master() {
-        return Err(Error::ReadOnly);
-    }
-    let target = open(ctx, names, Access::Write)?;
-    let has_missing = names.len() > 1 && target.keys.iter().any(|key| key.lock.is_none());
-    if has_missing && is_cluster() && !has_all(ctx, names) {
-        return Err(Error::TryAgain);
-    }
-    Ok(target)
-}
-
 /// Sends a request to the engine, carries out the effects, and returns the reply. `listener` is the
-/// owner and its channel, if the request has the option NOTIFY.
+/// owner and its channel, if the request has the option NOTIFY. `review` sees the engine's reply
+/// before the client does.
+// Inlining avoids copies of the event and the reply.
+#[inline(always)]
 pub fn run(
     ctx: Context<'_>,
     now: Now,
     target: &Target<'_>,
     event: Event<'_>,
     listener: Option<(&[u8], Name<'_>)>,
-) -> Result<EngineReply, Error> {
-    let mut output = state::step(now, event)?;
-    // Block the client before `carry_out` runs, because the effects may include its reply.
-    let reply = match std::mem::replace(&mut output.reply, EngineReply::Nil) {
-        EngineReply::Blocked => waiters::block(ctx),
-        reply => Ok(reply),
-    };
-    let granted: Option<SmallVec<[_; 1]>> =
-        listener.map(|_| output.effects.iter().filter_map(Effect::lock).collect());
-    effects::carry_out(ctx, now, target.opened(), output, Origin::Here);
-    // The request may have ended an earlier hold of the owner, which must not take the channel along.
-    if let Some(((owner, channel), locks)) = listener.zip(granted) {
-        listeners::add(locks.into_iter(), owner, channel.bytes());
-    }
-    reply
+    review: impl FnOnce(&mut EngineReply),
+) -> Result<Reply, Error> {
+    state::step_then(now, event, |output| {
+        // Block the client before `carry_out` runs, because the effects may include its reply.
+        let is_blocked = matches!(output.reply, EngineReply::Blocked);
+        let blocked = is_blocked.then(|| waiters::block(ctx));
+        effects::carry_out(ctx, now, target.opened(), output, Origin::Here);
+        // The request may have ended an earlier hold of the owner, which must not take the channel along.
+        if let Some((owner, channel)) = listener {
+            listeners::add(output.effects.iter().filter_map(Effect::lock), owner, channel.bytes());
+        }
+        if let Some(reply) = blocked {
+            output.reply = reply?;
+        }
+        review(&mut output.reply);
+        Ok(reply::to_client(&output.reply))
+    })?
 }
 
 /// Returns whether a DEADLOCK error may tell the client that `owner` waits for `key`. The client must

@@ -3,11 +3,11 @@
 use super::arguments::{
     Arguments, KEY, KEYS, NOTIFY, NUMKEYS, OWNER, TOKEN, TTL, reject_token_as_owner,
 };
-use super::dispatch;
+use super::dispatch::{self, Target};
 use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{reply, state, waiters};
+use crate::{state, waiters};
 use redis_lock_core::{Event, Extend, Token};
 
 const EXACT: Arg = Arg::option(c"EXACT", c"exact", ArgKind::Flag);
@@ -88,6 +88,8 @@ pub fn run_for_several(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
     args.keys().and_then(|names| extend(ctx, names, &mut args, false)).into()
 }
 
+// Inlining removes the loops over the keys from the command for one key.
+#[inline(always)]
 fn extend(
     ctx: Context<'_>,
     names: &[Name<'_>],
@@ -97,10 +99,11 @@ fn extend(
     let (owner, ttl) = (args.owner()?, args.ttl()?);
     let Options { token, raise, is_exact, notify } = Options::read(args, can_raise)?;
     notify.map_or(Ok(()), |channel| dispatch::check_channel(ctx, channel))?;
-    let target = dispatch::open_to_change(ctx, names)?;
+    let mut target = Target::default();
+    target.open_to_change(ctx, names)?;
     reject_token_as_owner(&target.keys, owner)?;
     let (client, keys) = (waiters::client_that_may_wait(ctx, false), &target.keys);
     let event = Event::Extend(Extend { client, keys, owner, ttl, token, is_exact, raise });
     let listener = notify.map(|channel| (owner, channel));
-    dispatch::run(ctx, state::now(), &target, event, listener).map(reply::to_client)
+    dispatch::run(ctx, state::now(), &target, event, listener, |_| {})
 }

@@ -68,7 +68,7 @@ pub fn grant(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
             state::note(Event::LoadTokens(StoredTokens { largest: 0, generation }));
         }
         let output = state::step(now, Event::ApplyGrant(target.keys[0], &record))?;
-        effects::carry_out(ctx, now, target.opened(), output, Origin::Elsewhere);
+        effects::carry_out(ctx, now, target.opened(), &output, Origin::Elsewhere);
         Ok(())
     })
 }
@@ -85,7 +85,7 @@ pub fn end(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
         let target = dispatch::open(ctx, &[name], Access::Write)?;
         let (now, at) = (state::now(), target.keys[0]);
         let output = state::step(now, Event::ApplyEnd(at, token))?;
-        effects::carry_out(ctx, now, target.opened(), output, Origin::Elsewhere);
+        effects::carry_out(ctx, now, target.opened(), &output, Origin::Elsewhere);
         Ok(())
     })
 }

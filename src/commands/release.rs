@@ -1,11 +1,11 @@
 //! `LOCK.RELEASE` and `LOCK.MRELEASE`
 
 use super::arguments::{Arguments, KEY, KEYS, NUMKEYS, OWNER, TOKEN, reject_token_as_owner};
-use super::dispatch;
+use super::dispatch::{self, Target};
 use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{reply, state};
+use crate::state;
 use redis_lock_core::{Event, Millis, Release};
 
 const CANCEL: Arg = Arg::option(c"CANCEL", c"cancel-ms", ArgKind::Integer).shown_as(c"ms");
@@ -43,6 +43,8 @@ pub fn run_for_several(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
     args.keys().and_then(|names| release(ctx, names, &mut args)).into()
 }
 
+// Inlining removes the loops over the keys from the command for one key.
+#[inline(always)]
 fn release(ctx: Context<'_>, names: &[Name<'_>], args: &mut Arguments<'_>) -> Result<Reply, Error> {
     let owner = args.owner()?;
     let (mut token, mut cancel) = (None, None::<Millis>);
@@ -53,8 +55,9 @@ fn release(ctx: Context<'_>, names: &[Name<'_>], args: &mut Arguments<'_>) -> Re
             _ => return Err(args.not_an_option()),
         }
     }
-    let target = dispatch::open_to_change(ctx, names)?;
+    let mut target = Target::default();
+    target.open_to_change(ctx, names)?;
     reject_token_as_owner(&target.keys, owner)?;
     let event = Event::Release(Release { keys: &target.keys, owner, token, cancel });
-    dispatch::run(ctx, state::now(), &target, event, None).map(reply::to_client)
+    dispatch::run(ctx, state::now(), &target, event, None, |_| {})
 }

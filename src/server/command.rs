@@ -344,17 +344,20 @@ unsafe extern "C" fn called<F: Fn(Context<'_>, &[Name<'_>]) -> Reply + Copy>(
     argv: *mut *mut raw::RedisModuleString,
     argc: c_int,
 ) -> c_int {
+    let args: SmallVec<[Name<'_>; 8]>;
     // SAFETY: the server keeps `ctx` and the `argc` strings valid until this function returns.
     // `Handler::new` received a value of `F`. `args` is a copy, so only `request` refers to `argv`.
-    let (ctx, request, args, handler) = unsafe {
-        let args: SmallVec<[Name<'_>; 8]> = SmallVec::from_slice(Name::all_from_raw(argv, argc));
-        (Context::from_raw(ctx), Request::new(argv, argc), args, function::<F>())
+    let (ctx, request, handler) = unsafe {
+        args = SmallVec::from_slice(Name::all_from_raw(argv, argc));
+        (Context::from_raw(ctx), Request::new(argv, argc), function::<F>())
     };
     let Some(ctx) = ctx.map(|ctx| ctx.with_request(&request)) else { return OK };
     let reply = guarded(|| handler(ctx, &args));
-    guarded(move || {
-        let error = "ERR internal error in redislock: see the server log";
-        ctx.reply(&reply.unwrap_or_else(|| Reply::Error(error.into())));
+    guarded(|| match &reply {
+        Some(reply) => ctx.reply(reply),
+        None => {
+            ctx.reply(&Reply::Error("ERR internal error in redislock: see the server log".into()))
+        }
     });
     OK
 }
