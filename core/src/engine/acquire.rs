@@ -4,7 +4,7 @@ use super::state::Engine;
 use crate::event::{Acquire, Wait};
 use crate::failover::doubt::longest_lease;
 use crate::locks::hold::{ClientId, Lease, Terms};
-use crate::locks::table::{KeyRef, Keys, distinct};
+use crate::locks::table::{KeyRef, distinct};
 use crate::output::{Outcome, Refusal, Reply, Unconfirmed};
 use crate::time::Now;
 use crate::waiting::queue::WaiterId;
@@ -16,27 +16,27 @@ impl Engine {
         if request.client.is_some() && matches!(request.wait, Wait::Block(..)) {
             request.spec.ttl = longest_lease(request.spec.ttl);
         }
-        let mut keys = distinct(request.keys);
+        let keys = &mut *distinct(request.keys);
         keys.iter_mut().for_each(|at| self.settle(now, at));
-        let reply = self.try_acquire(now, &mut keys, &request);
-        let has_granted = self.finish(now, &mut keys, None);
+        let reply = self.try_acquire(now, keys, &request);
+        let has_granted = self.finish(now, keys, None);
         // `finish` grants free locks to waiters, and the owner of this request may be one of them.
         // A waiter without a connection gets only a short lease, because its client may have
         // crashed. This request shows that the client is alive, so it gets the requested ttl.
         if has_granted
             && matches!(reply, Ok(Reply::Nil) | Err(Refusal::QueueFull))
-            && self.count_held(now, &keys, request.owner) == keys.len()
+            && self.count_held(now, keys, request.owner) == keys.len()
         {
-            return self.acquire_again(now, &keys, &request);
+            return self.acquire_again(now, keys, &request);
         }
         reply
     }
 
-    fn count_held(&self, now: Now, keys: &Keys<'_>, owner: &[u8]) -> usize {
+    fn count_held(&self, now: Now, keys: &[KeyRef<'_>], owner: &[u8]) -> usize {
         keys.iter().filter(|at| self.locks.live_hold(now.boot, at, owner).is_some()).count()
     }
 
-    fn try_acquire(&mut self, now: Now, keys: &mut Keys, request: &Acquire) -> Outcome {
+    fn try_acquire(&mut self, now: Now, keys: &mut [KeyRef], request: &Acquire) -> Outcome {
         let &Acquire { client, owner, ref spec, raise, wait, .. } = request;
         let held = self.count_held(now, keys, owner);
         if held == keys.len() {
@@ -75,7 +75,7 @@ impl Engine {
 
     /// Returns the owner's waiting request for `keys`, if there is one. Returns an error if the
     /// owner waits for any of `keys` with a request for a different set of keys.
-    fn find_waiter(&self, keys: &Keys<'_>, owner: &[u8]) -> Result<Option<WaiterId>, Refusal> {
+    fn find_waiter(&self, keys: &[KeyRef<'_>], owner: &[u8]) -> Result<Option<WaiterId>, Refusal> {
         if self.queues.is_empty() {
             return Ok(None);
         }
@@ -92,7 +92,7 @@ impl Engine {
 
     /// Renews the holds of an owner that already holds the requested locks. The token stays the
     /// same unless the client proposes a larger token.
-    fn acquire_again(&mut self, now: Now, keys: &Keys, request: &Acquire) -> Outcome {
+    fn acquire_again(&mut self, now: Now, keys: &[KeyRef], request: &Acquire) -> Outcome {
         let &Acquire { client, owner, spec, raise, .. } = request;
         // The owner may have released the lock on another master.
         self.doubt_left(now).map_or(Ok(()), |left| Err(Refusal::Quarantine(left)))?;

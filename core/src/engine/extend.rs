@@ -3,7 +3,7 @@
 use super::state::Engine;
 use crate::event::Extend;
 use crate::locks::hold::Mode;
-use crate::locks::table::{Keys, distinct};
+use crate::locks::table::{KeyRef, distinct};
 use crate::locks::token::Tokens;
 use crate::output::{Outcome, Refusal, Reply, Unconfirmed};
 use crate::time::Now;
@@ -18,14 +18,14 @@ impl Engine {
                 return Err(Refusal::RaiseTooFar(largest));
             }
         }
-        let mut keys = distinct(request.keys);
+        let keys = &mut *distinct(request.keys);
         keys.iter_mut().for_each(|at| self.settle(now, at));
-        let reply = self.try_extend(now, &keys, &request);
-        self.finish(now, &mut keys, None);
+        let reply = self.try_extend(now, keys, &request);
+        self.finish(now, keys, None);
         reply
     }
 
-    fn try_extend(&mut self, now: Now, keys: &Keys, request: &Extend) -> Outcome {
+    fn try_extend(&mut self, now: Now, keys: &[KeyRef], request: &Extend) -> Outcome {
         let &Extend { client, owner, ttl, token, is_exact, raise, .. } = request;
         let mut raised = None;
         for at in keys {

@@ -55,7 +55,12 @@ impl Engine {
 
     /// Grants free locks to waiters, then deletes the locks that nobody holds. Returns whether any
     /// of the keys had waiters. `tried` is a waiter for several keys that cannot get them now.
-    pub(super) fn finish(&mut self, now: Now, keys: &mut Keys, tried: Option<WaiterId>) -> bool {
+    pub(super) fn finish(
+        &mut self,
+        now: Now,
+        keys: &mut [KeyRef],
+        tried: Option<WaiterId>,
+    ) -> bool {
         let mut had_waiters = false;
         for at in keys.iter_mut() {
             if let Some(queue) = self.queues.find(at.db, at.key) {
@@ -152,7 +157,7 @@ impl Engine {
     }
 
     /// Finds a waiter that requests exactly `keys`, and is first in at least one of their queues.
-    fn find_head(&self, keys: &Keys<'_>) -> Option<WaiterId> {
+    fn find_head(&self, keys: &[KeyRef<'_>]) -> Option<WaiterId> {
         let queues = keys.iter().filter_map(|at| self.queues.find(at.db, at.key));
         let queues: BTreeSet<QueueId> = queues.collect();
         let mut heads = queues.iter().filter_map(|&queue| self.queues.head(queue));
@@ -165,7 +170,7 @@ impl Engine {
     }
 
     /// Returns whether a waiter for several keys can get all of its locks now.
-    fn is_possible(&self, now: Now, keys: &Keys<'_>, id: WaiterId) -> bool {
+    fn is_possible(&self, now: Now, keys: &[KeyRef<'_>], id: WaiterId) -> bool {
         let mode = self.queues.waiter(id).map(|waiter| waiter.spec.terms.mode);
         mode.is_some_and(|mode| keys.iter().all(|at| self.locks.admits(at, mode)))
             && self.queues.is_first(id)

@@ -12,8 +12,8 @@ impl Engine {
     pub(super) fn release(&mut self, now: Now, request: &Release<'_>) -> Reply {
         let &Release { owner, token, cancel, .. } = request;
         let is_meant = |it: &Hold| *it.owner == *owner && token.is_none_or(|own| own == it.token);
-        let (mut keys, mut released) = (distinct(request.keys), 0);
-        for at in &mut keys {
+        let (keys, mut released) = (&mut *distinct(request.keys), 0);
+        for at in keys.iter_mut() {
             self.settle(now, at);
             while let Some(index) = self.locks.holds(at).iter().position(is_meant) {
                 let is_live = self.locks.holds(at)[index].stage() == Stage::Live;
@@ -31,7 +31,7 @@ impl Engine {
                 self.dismiss(waiter, &Reply::Nil);
             }
         }
-        self.finish(now, &mut keys, None);
+        self.finish(now, keys, None);
         if released == keys.len() { Reply::Yes } else { Reply::No }
     }
 }

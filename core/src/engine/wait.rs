@@ -3,7 +3,7 @@
 use super::state::Engine;
 use crate::event::{Acquire, Wait};
 use crate::locks::hold::Lock;
-use crate::locks::table::{KeyRef, Keys};
+use crate::locks::table::KeyRef;
 use crate::output::{Effect, Outcome, Refusal, Reply, Unavailable};
 use crate::settings::Settings;
 use crate::time::{BootTime, Now};
@@ -11,7 +11,7 @@ use crate::waiting::deadlock::Graph;
 use crate::waiting::queue::{MAX_PER_STEP, QueueId, WaiterId};
 
 impl Engine {
-    pub(super) fn wait(&mut self, now: Now, keys: &Keys, request: &Acquire) -> Outcome {
+    pub(super) fn wait(&mut self, now: Now, keys: &[KeyRef], request: &Acquire) -> Outcome {
         if request.wait == Wait::No {
             return Ok(Reply::Nil);
         }

@@ -72,9 +72,12 @@ impl Locks {
     /// Ends the holds of a key that have expired or whose connection has closed, or starts their
     /// cooldown. If the lock no longer exists, sets `at.lock` to `None`.
     pub fn settle(&mut self, now: BootTime, at: &mut KeyRef<'_>, out: &mut Outbox) {
-        at.lock = at.lock.filter(|_| self.under(at).is_some());
-        let mut index = 0;
-        while let Some(hold) = self.holds(at).get(index) {
+        let Some(lock) = self.under(at) else {
+            at.lock = None;
+            return;
+        };
+        let (mut holds, mut index) = (&*lock.holds, 0);
+        while let Some(hold) = holds.get(index) {
             let terms = hold.terms();
             let (until, reason) = if now >= hold.until {
                 let is_live = terms.stage == Stage::Live;
@@ -90,6 +93,7 @@ impl Locks {
                 true => self.cool(at, index, until, reason, out),
                 false => self.end(at, index, reason, out),
             }
+            holds = self.holds(at);
         }
     }
 

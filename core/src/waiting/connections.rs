@@ -8,7 +8,7 @@ use super::undelivered::{HoldIds, Undelivered};
 use crate::locks::hold::ClientId;
 use crate::output::{Effect, Outbox, Reply, Unconfirmed};
 use crate::time::BootTime;
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 #[derive(Debug)]
 pub(crate) enum State {
@@ -101,21 +101,22 @@ impl Connections {
         queues: &mut Queues,
         out: &mut Outbox,
     ) {
-        let (holds, reply) = match self.states.remove(&client) {
-            None => return,
-            Some(State::Queued(waiter)) => {
+        let Entry::Occupied(mut state) = self.states.entry(client) else { return };
+        let (holds, reply) = match state.get_mut() {
+            State::Queued(waiter) => {
                 self.queued -= 1;
-                queues.detach(waiter, client);
+                queues.detach(*waiter, client);
                 (granted, Some(reply))
             }
-            Some(State::Withheld(number)) => {
-                (self.withheld.remove(&number).map_or(granted, |it| it.holds), Some(reply))
+            State::Withheld(number) => {
+                (self.withheld.remove(number).map_or(granted, |it| it.holds), Some(reply))
             }
-            Some(State::Answered(holds) | State::Buffered(holds)) => (holds, None),
+            State::Answered(holds) | State::Buffered(holds) => (std::mem::take(holds), None),
         };
         if let Some(Reply::Token(_)) = reply {
-            self.states.insert(client, State::Answered(holds));
+            state.insert(State::Answered(holds));
         } else {
+            state.remove();
             self.undelivered.end(client, &holds, false);
         }
         out.effects.extend(reply.map(|reply| Effect::Reply { client, reply }));
@@ -131,9 +132,11 @@ impl Connections {
     }
 
     pub fn note_written(&mut self, client: ClientId) {
-        if let Some(State::Buffered(holds)) = self.states.get(&client) {
+        if let Entry::Occupied(state) = self.states.entry(client)
+            && let State::Buffered(holds) = state.get()
+        {
             self.undelivered.end(client, holds, true);
-            self.states.remove(&client);
+            state.remove();
         }
     }
 

@@ -7,7 +7,7 @@ use crate::locks::hold::{ClientId, Lease};
 use crate::locks::table::LockId;
 use crate::locks::token::Token;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 pub(crate) type HoldId = (LockId, Token);
 /// The holds of one request.
@@ -36,14 +36,15 @@ impl Undelivered {
     /// Records that a connection has told the owner, or that it never will.
     pub fn end(&mut self, client: ClientId, holds: &[HoldId], has_told: bool) {
         for hold in holds {
-            let expected = self.expected.get_mut(hold).filter(|it| it.0.contains(&client));
+            let Entry::Occupied(mut entry) = self.expected.entry(*hold) else { continue };
+            let expected = Some(entry.get_mut()).filter(|it| it.0.contains(&client));
             let Some((clients, before)) = expected else { continue };
             clients.retain(|it| *it != client);
             if !has_told && clients.is_empty() {
                 self.abandoned.entry(hold.0).or_default().push((hold.1, *before));
             }
             if has_told || clients.is_empty() {
-                self.expected.remove(hold);
+                entry.remove();
             }
         }
     }
