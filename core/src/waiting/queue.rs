@@ -473,6 +473,8 @@ impl Queues {
     pub fn replicate(&mut self, id: WaiterId, keys: &[KeyRef<'_>]) -> Vec<Bytes> {
         let Some(waiter) = self.waiters.get_mut(id) else { return Vec::new() };
         waiter.is_replicated = true;
+        // Encoding a departure is slow, and there are seldom any to compare it with.
+        let keys = if self.departures.is_empty() { &[] } else { keys };
         let left = keys.iter().map(|at| Position::departure(*at, &waiter.owner));
         let mut records: Vec<_> = left.filter(|it| self.departures.remove(it)).collect();
         records.extend(self.waiter(id).map(|waiter| self.record(waiter)));
