@@ -14,7 +14,7 @@ use crate::commands::permission;
 use crate::data_type::lock_under;
 use crate::effects::{self, Origin, apply};
 use crate::error::Error;
-use crate::features::{confirm, quarantine};
+use crate::features::{confirm, quarantine, recovery};
 use crate::server::api::{self, Access, Level, OtherType, OwnedName, log};
 use crate::server::call::Permission;
 use crate::server::socket;
@@ -79,9 +79,9 @@ fn work(ctx: Context<'_>, now: Now) -> bool {
     if !can_write() {
         return has_to_reclaim;
     }
-    confirm::ask(ctx);
     apply(ctx, now, Event::Expire(MAX_EXPIRED));
-    grant_next(ctx, now) || has_to_reclaim
+    let has_notes = recovery::talk(ctx, now);
+    grant_next(ctx, now) || has_to_reclaim || has_notes
 }
 
 /// Frees some flushed locks. Returns whether more are left. The rest cannot wait for [`cron`],
@@ -100,7 +100,7 @@ fn can_write() -> bool {
 /// server itself does not check writes by modules. If the server refuses writes, the waiters keep
 /// their positions, and [`cron`] tries again later.
 fn grant_next(ctx: Context<'_>, now: Now) -> bool {
-    if state::read(|engine| engine.quarantine_left(now)).is_some() {
+    if state::read(|engine| engine.quarantine(now)).is_some() {
         return false;
     }
     waiters::set_refusal(None);
@@ -185,11 +185,11 @@ fn set_timer(now: Now, is_unfinished: bool) {
     }
     let (lease, wait, quarantine) = state::read(|engine| {
         let has_ready = engine.has_ready();
-        let quarantine = engine.quarantine_left(now).filter(|_| has_ready);
+        let quarantine = engine.quarantine(now).filter(|_| has_ready);
         (engine.next_lease_timer(), engine.next_wait_timer(), quarantine)
     });
     let lease = lease.filter(|_| can_write());
-    let quarantine = quarantine.map(|left| now.boot.after(left));
+    let quarantine = quarantine.map(|it| now.boot.after(it.left));
     let rest = is_unfinished.then_some(now.boot);
     let next = [lease, wait, quarantine, rest].into_iter().flatten().min();
     if let Some(next) = next {
@@ -197,14 +197,15 @@ fn set_timer(now: Now, is_unfinished: bool) {
     }
 }
 
-/// Makes [`run`] try again to grant locks after the server has refused writes. The server calls
-/// this function periodically.
+/// Makes [`run`] try again to grant locks after the server has refused writes, and lets a master
+/// ask its replicas again. The server calls this function periodically.
 pub fn cron() {
     if !HAS_ROLE.swap(true, Ordering::Relaxed) {
         state::request_work();
     }
     let is_waiting = state::read(|engine| {
-        engine.has_departures() || engine.has_ready() || engine.has_leftovers()
+        let has_to_talk = engine.has_to_talk(state::boot_now());
+        engine.has_departures() || engine.has_ready() || engine.has_leftovers() || has_to_talk
     });
     if is_waiting {
         state::request_work();

@@ -1,6 +1,7 @@
 //! Carries out the effects that the engine returns: changes keys, propagates commands, and sends
 //! replies to clients. Only the functions in this file change lock keys or propagate new holds.
 
+use crate::channel;
 use crate::data_type::{self, GRANT, QUEUE};
 use crate::listeners;
 use crate::server::api::{Access, OwnedName, has_event_listeners};
@@ -89,6 +90,7 @@ fn change_key(
             }
             Effect::Granted { lock, token, .. }
             | Effect::Cooling { lock, token, .. }
+            | Effect::Merged { lock, token }
             | Effect::Extended { lock, token, .. } => {
                 is_modified |= !matches!(effect, Effect::Extended { is_raised: false, .. });
                 store_hold(ctx, now, (name, key), (*lock, *token), origin);
@@ -150,17 +152,6 @@ fn store_hold(
     }
 }
 
-/// Sends the replicas and the AOF a command that changes nothing: no hold has the token 1. Replicas
-/// would log an error for a key of another type, so the command names a key that is not one.
-pub fn propagate_nothing(ctx: Context<'_>) {
-    let mut names = (0_u64..).map(|n| OwnedName::new(format!("redislock:{n}").as_bytes()));
-    let fits =
-        |name: &OwnedName| data_type::lock_under(&ctx.open(name.name(), Access::Write)).is_ok();
-    if let Some(key) = names.find(fits) {
-        ctx.replicate(&END, key.name(), OwnedName::new(b"1").name());
-    }
-}
-
 /// Carries out an effect that does not concern a key.
 fn tell(ctx: Context<'_>, effect: &Effect) {
     match effect {
@@ -170,11 +161,14 @@ fn tell(ctx: Context<'_>, effect: &Effect) {
             ctx.replicate(&QUEUE, key.name(), record.name());
         }
         Effect::Publish { channel, owner } => listeners::notify_waiter(owner, channel),
+        Effect::Message(message) => channel::send_message(ctx, message),
+        Effect::Answer(answer) => channel::send_answer(ctx, answer),
         // The lock's key no longer exists, for example after FLUSHALL.
         Effect::Key { .. }
         | Effect::Granted { .. }
         | Effect::Extended { .. }
         | Effect::Cooling { .. }
+        | Effect::Merged { .. }
         | Effect::Ended { .. } => {}
     }
 }
@@ -215,11 +209,9 @@ fn event(effect: &Effect) -> Option<&'static CStr> {
         Effect::Cooling { reason, .. } | Effect::Ended { reason, .. } => match reason {
             EndReason::Released | EndReason::Undelivered => Some(c"lock.release"),
             EndReason::Expired | EndReason::SessionClosed => Some(c"lock.expire"),
-            EndReason::Broken => Some(c"lock.break"),
+            EndReason::Broken | EndReason::Doubtful => Some(c"lock.break"),
             EndReason::Replaced | EndReason::CooledDown => None,
         },
-        Effect::Key { .. } | Effect::Reply { .. } | Effect::Queue(_) | Effect::Publish { .. } => {
-            None
-        }
+        _ => None,
     }
 }

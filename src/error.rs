@@ -4,7 +4,10 @@
 //! an error, the reply begins with that text. Error texts do not repeat client input, with three
 //! exceptions: tokens, unknown arguments, and the owners and keys in a DEADLOCK error.
 
-use redis_lock_core::{Bytes, MAX_OWNER, Millis, Mode, Refusal, Token, Unavailable, Unconfirmed};
+use redis_lock_core::{
+    Bytes, Cause, MAX_OWNER, Millis, Mode, Quarantine, Refusal, Token, Unavailable, Unconfirmed,
+};
+use std::ffi::CStr;
 use std::fmt::{self, Display, Formatter};
 
 /// The reason why a command was refused. A refused command has changed nothing, except as
@@ -169,9 +172,7 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
         Refusal::QueueFull => f.write_str(
             "QUEUEFULL too many clients wait: see redislock.max-waiters and redislock.max-queued",
         ),
-        Refusal::Quarantine(left) => {
-            write!(f, "QUARANTINE this server may not know all locks: retry in {} ms", left.get())
-        }
+        Refusal::Quarantine(it) => quarantine(*it, f),
         Refusal::Deadlock(cycle) => deadlock(cycle, f),
         Refusal::OtherMode => f.write_str(
             "ERR this owner holds the lock or waits for it in another mode: release it first",
@@ -205,6 +206,32 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
             "UNBLOCKED force unblock from blocking operation, instance state changed \
              (master -> replica?)",
         ),
+    }
+}
+
+/// Returns the name of a cause in INFO, and its description in errors.
+pub fn cause(cause: Cause) -> (&'static CStr, &'static str) {
+    match cause {
+        Cause::Start => (c"start", "it has restarted"),
+        Cause::Promotion => (c"promotion", "it has been promoted"),
+        Cause::Stall => (c"stall", "it has stalled"),
+        Cause::Doubt => (c"doubt", "too few servers without a gap have answered"),
+        Cause::Notes => (c"notes", "it is merging notes"),
+        Cause::Replicas => (c"replicas", "it has more than two replicas"),
+    }
+}
+
+/// The error ends with the time after which to retry. Answers can end a quarantine long before its
+/// time is over.
+fn quarantine(it: Quarantine, f: &mut Formatter<'_>) -> fmt::Result {
+    let (why, left_ms) = (cause(it.cause).1, it.left.get());
+    write!(f, "QUARANTINE this server may not know all locks, because {why}")?;
+    match it.cause {
+        Cause::Start | Cause::Promotion | Cause::Stall => write!(f, ": retry in {left_ms} ms"),
+        Cause::Doubt | Cause::Notes => {
+            write!(f, "; this lasts at most {left_ms} ms: retry in {} ms", left_ms.min(1_000))
+        }
+        Cause::Replicas => f.write_str("; this lasts until one leaves: retry in 1000 ms"),
     }
 }
 

@@ -1,12 +1,12 @@
 //! Handles server events.
 
 use crate::commands::permission;
-use crate::features::{cluster, config, confirm, quarantine};
+use crate::features::{cluster, complete, config, confirm, quarantine, recovery};
 use crate::server::api::{Flags, OwnedName};
 use crate::server::event::ServerEvent;
 use crate::server::{Context, clock, socket};
 use crate::{before_sleep, data_type, effects, listeners, state, waiters};
-use redis_lock_core::{AsyncLoad, ClientId, Event};
+use redis_lock_core::{AsyncLoad, ClientId, Event, Recover};
 
 pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
     match event {
@@ -25,30 +25,36 @@ pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
             confirm::cron(ctx);
             quarantine::cron(ctx, |ctx| permission(ctx, &[OwnedName::new(b"").name()]));
         }
-        ServerEvent::ReplicasChanged => confirm::look(ctx),
+        ServerEvent::ReplicaOnline => apply(ctx, Event::Recover(Recover::ReplicaOnline)),
+        ServerEvent::ReplicaOffline => confirm::check_soon(),
         ServerEvent::ClientClosed(client) => {
             if let Some(client) = ClientId::new(client) {
                 waiters::client_closed(ctx, client);
             }
         }
         ServerEvent::Promoted => {
-            confirm::look(ctx);
-            apply(ctx, Event::Promoted { doubt_until: quarantine::promoted(ctx) });
+            confirm::check_soon();
+            apply(ctx, Event::Promoted { old_master_until: quarantine::promoted(ctx) });
             quarantine::begin_after_promotion(ctx);
         }
         ServerEvent::Demoted => {
+            confirm::check_soon();
             listeners::demote();
             apply(ctx, Event::Demoted);
         }
-        ServerEvent::LoadingEnded if state::is_master() => state::note(Event::Started),
         ServerEvent::LoadingStarted { is_snapshot } => {
+            recovery::set_loading_files(!is_snapshot);
             forget_last_master();
-            if is_snapshot {
-                state::note(Event::SnapshotLoads);
+        }
+        ServerEvent::LoadingEnded => {
+            recovery::set_loading_files(false);
+            confirm::note_load();
+            if state::is_master() {
+                state::note(Event::Started);
             }
         }
-        ServerEvent::LoadingEnded => {}
         ServerEvent::Flushed(db) => {
+            recovery::before_flush();
             apply(ctx, Event::Flushed(db));
             if Flags::of_server().is_loading() {
                 reclaim_uncounted();
@@ -56,14 +62,16 @@ pub fn handle(ctx: Context<'_>, event: ServerEvent<'_>) {
         }
         ServerEvent::Swapped(a, b) => apply(ctx, Event::Swapped(a, b)),
         ServerEvent::AsyncLoadStarted => {
+            recovery::keep();
             forget_last_master();
-            state::note(Event::SnapshotLoads);
             apply(ctx, Event::AsyncLoad(AsyncLoad::Started));
         }
         ServerEvent::AsyncLoadCompleted => apply(ctx, Event::AsyncLoad(AsyncLoad::Completed)),
         ServerEvent::AsyncLoadAborted => apply(ctx, Event::AsyncLoad(AsyncLoad::Aborted)),
         ServerEvent::ConfigChanged => config::apply_changes(ctx),
-        ServerEvent::Shutdown => quarantine::shutdown(ctx),
+        ServerEvent::Shutdown => {
+            complete::leave(quarantine::token_at_exit(ctx), recovery::memory_at_exit())
+        }
         ServerEvent::SlotsDropped(slots) => {
             let has = |slot: u16| slots.iter().any(|it| (it.start..=it.end).contains(&slot));
             data_type::remove_all(|key| has(cluster::slot_of(key)));

@@ -13,8 +13,9 @@
 //! | `waiters`      | clients that wait for a lock |
 //! | `listeners`    | owners that want to hear when they lose their lock |
 //! | `data_type`    | the value of a lock key: a handle |
+//! | `channel`      | messages to the replicas, and their answers |
 //! | `effects`      | carries out the effects of the engine |
-//! | `features`     | settings, quarantine, cluster |
+//! | `features`     | settings, quarantine, confirmed grants, cluster |
 //! | `commands`     | one file per command |
 //! | `before_sleep` | background work that no command triggers |
 //! | `events`, `load` | entry points |
@@ -24,6 +25,7 @@
 #![deny(unsafe_code)]
 
 mod before_sleep;
+mod channel;
 mod commands;
 mod data_type;
 mod effects;

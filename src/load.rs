@@ -1,6 +1,7 @@
 //! Loads the module, and provides the fields of its INFO section.
 
-use crate::features::{cluster, config, confirm, quarantine};
+use crate::error::cause;
+use crate::features::{cluster, complete, config, confirm, quarantine, recovery};
 use crate::server::api::{Flags, Level, log};
 use crate::server::load::{Field, register_info, set_options};
 use crate::server::{Context, Name, clock, event};
@@ -36,19 +37,21 @@ fn register(ctx: Context<'_>, args: &[Name<'_>]) -> Result<(), String> {
         log(Level::Notice, &format!("on this server, {missing}"));
     }
     check_settings(ctx);
+    let found = complete::take(recovery::is_on());
+    recovery::start(ctx, &found);
     // Send the event `Started` now, because a server without an AOF or RDB file never reports the
     // end of loading.
     if !flags.is_replica() {
         state::note(Event::Started);
     }
-    quarantine::begin_at_start();
+    quarantine::begin_at_start(found.token);
     Ok(())
 }
 
 /// Logs a message if `appendonly` or `maxmemory-policy` can cause the loss of held locks. Does not
 /// call CONFIG, because an operator can rename this command.
 fn check_settings(ctx: Context<'_>) {
-    if !Flags::of_server().has_aof() {
+    if !Flags::of_server().has_aof() && !recovery::is_on() {
         log(Level::Notice, "appendonly is no, so a crash can free held locks");
     }
     let policy = ctx.server_info(c"memory", c"maxmemory_policy").unwrap_or_default();
@@ -61,6 +64,7 @@ fn check_settings(ctx: Context<'_>) {
 /// Returns the fields of `INFO redislock`, whose names and order must not change.
 fn info() -> Vec<(&'static CStr, Field)> {
     let now = state::now();
+    let quarantine = state::read(|engine| engine.quarantine(now));
     let mut fields = state::read(|engine| {
         vec![
             (c"locks", engine.locks() as u64),
@@ -73,7 +77,7 @@ fn info() -> Vec<(&'static CStr, Field)> {
     fields.extend(state::read(|engine| {
         [
             (c"last_token", engine.tokens().stored().largest),
-            (c"quarantine_left_ms", engine.quarantine_left(now).map_or(0, |left| left.get())),
+            (c"quarantine_left_ms", quarantine.map_or(0, |it| it.left.get())),
         ]
     }));
     let (withheld, unconfirmed) = state::read(Engine::withheld_replies);
@@ -83,5 +87,12 @@ fn info() -> Vec<(&'static CStr, Field)> {
         (c"unconfirmed_replies", unconfirmed),
     ]);
     let fields = fields.into_iter().map(|(name, number)| (name, Field::Number(number)));
-    fields.chain([(c"one_holder", Field::Text(confirm::verdict()))]).collect()
+    let memory = state::read(|engine| engine.recovery().summary(now.boot));
+    let failover = [
+        (c"one_holder", Field::Text(confirm::verdict())),
+        (c"quarantine_cause", Field::Text(quarantine.map_or(c"none", |it| cause(it.cause).0))),
+        (c"gap_left_ms", Field::Number(memory.gap_ms)),
+        (c"note_pages", Field::Number(memory.pages.into())),
+    ];
+    fields.chain(failover).collect()
 }

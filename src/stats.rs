@@ -63,7 +63,7 @@ impl Stats {
                 EndReason::Released => self.releases += 1,
                 EndReason::Expired => self.expired_leases += 1,
                 EndReason::SessionClosed => self.session_ends += 1,
-                EndReason::Broken => self.forced_breaks += 1,
+                EndReason::Broken | EndReason::Doubtful => self.forced_breaks += 1,
                 EndReason::Undelivered => self.undelivered_grants += 1,
                 EndReason::Replaced | EndReason::CooledDown => {}
             },
@@ -71,10 +71,7 @@ impl Stats {
                 reply: Reply::TimedOut { .. } | Reply::Refused(Refusal::Quarantine(_)),
                 ..
             } => self.wait_timeouts += 1,
-            Effect::Key { .. }
-            | Effect::Reply { .. }
-            | Effect::Queue(_)
-            | Effect::Publish { .. } => {}
+            _ => {}
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The events that the engine handles.
 
 use crate::formats::record::Record;
+use crate::formats::talk::{Answer, Memory, Message};
 use crate::locks::hold::{ClientId, HoldSpec};
 use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::{StoredTokens, Token};
@@ -111,25 +112,16 @@ pub enum Event<'a> {
     /// Frees the memory of flushed locks, in at most this number of slots of the lock table.
     Reclaim(u32),
     /// Reports how far this master and its replicas are in the replication stream. The caller sends
-    /// this event before it propagates further changes, if [`crate::Engine::needs_report`].
+    /// this event before it propagates further changes, if [`crate::Engine::needs_report`],
+    /// and once a second with confirmed grants.
     Report {
         /// The replication offset of this master.
         offset: u64,
-        /// The number of each replica's connection, and the offset that the replica has confirmed.
-        replicas: &'a [(u64, u64)],
+        /// The offset that each replica has confirmed.
+        replicas: &'a [u64],
     },
-    /// A replica has joined this server by a full resynchronization. The caller sends this event
-    /// before it reports any offset of that replica.
-    Joined {
-        /// The replication offset of this server.
-        offset: u64,
-        /// The connection of another replica that followed this server already before.
-        witness: Option<u64>,
-    },
-    /// The number of replicas that follow this server has changed.
-    Replicas(usize),
-    /// This server begins to load the data set of another server.
-    SnapshotLoads,
+    /// Concerns the notes, the gap or the doubt.
+    Recover(Recover<'a>),
     /// The event loop completed an iteration. A gap of more than two seconds between two iterations
     /// of the event loop is a stall.
     Turn,
@@ -157,11 +149,11 @@ pub enum Event<'a> {
         /// The latest time at which the old master might still grant locks, or `None` if
         /// `redislock.quarantine` is off. The quarantine must last at least until the old master
         /// can no longer grant locks.
-        doubt_until: Option<BootTime>,
+        old_master_until: Option<BootTime>,
     },
     /// Updates the latest time at which the old master might still grant locks. The old master
     /// accepts writes as long as at least `min-replicas-to-write` replicas are connected to it.
-    Doubt(BootTime),
+    OldMaster(BootTime),
     /// The server has become a replica, so all waiting requests are refused.
     Demoted,
     /// Sets the end of the quarantine. `None` ends the quarantine immediately.
@@ -207,10 +199,43 @@ impl Event<'_> {
             | Self::Release(Release { keys, .. })
             | Self::Extend(Extend { keys, .. })
             | Self::GrantNext(keys) => Some(keys),
-            Self::ApplyGrant(at, _) | Self::ApplyEnd(at, _) => Some(std::slice::from_ref(at)),
+            Self::ApplyGrant(at, _)
+            | Self::ApplyEnd(at, _)
+            | Self::Recover(Recover::Merge(Some(at))) => Some(std::slice::from_ref(at)),
             _ => None,
         }
     }
+}
+
+/// An event of confirmed grants. Each nonce must be a fresh random number.
+#[derive(Clone, Copy, Debug)]
+pub enum Recover<'a> {
+    /// The module has been loaded. [`Event::Started`] follows on a master.
+    Start {
+        /// What the server has written at a clean shutdown.
+        memory: Option<&'a Memory>,
+        /// Whether the server has found no file of an earlier run.
+        is_new: bool,
+        /// The nonce.
+        nonce: u64,
+    },
+    /// The server has loaded its own AOF or RDB file.
+    FilesLoaded,
+    /// The server is about to drop its data for a snapshot, or to exit. Contains a nonce.
+    Keep(u64),
+    /// An operator has switched the setting, which ends doubt, gap and notes. Contains a nonce.
+    Reset(u64),
+    /// A replica has come online. The caller sends this before it reports that replica's offset.
+    ReplicaOnline,
+    /// This replica has received a message of its master.
+    Message(&'a Message),
+    /// This master has received an answer.
+    Answer(&'a Answer),
+    /// Lets a master that accepts writes take its next step. Contains a fresh secret number.
+    Talk(u128),
+    /// Merges [`crate::Recovery::next_note`] into the lock of this key. `None` drops the note,
+    /// because the key has another type, or belongs to another server.
+    Merge(Option<KeyRef<'a>>),
 }
 
 /// The stages of loading a new data set while the old one is still served

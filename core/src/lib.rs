@@ -25,11 +25,18 @@ mod waiting;
 
 pub use containers::bytes::{Bytes, ShortBytes};
 pub use engine::info::{LockInfo, LockSummary, WaiterInfo};
-pub use engine::state::{Engine, MAX_REPLICAS};
-pub use event::{Acquire, AsyncLoad, Event, Extend, Release, Wait};
+pub use engine::state::Engine;
+pub use event::{Acquire, AsyncLoad, Event, Extend, Recover, Release, Wait};
 pub use fail_point::FailPoint;
+pub use failover::merge::{CONTESTED, Merge};
+pub use failover::notes::Note;
+pub use failover::quarantine::{Cause, Quarantine};
+pub use failover::recovery::{MAX_CONFIRMATION, MAX_REPLICAS, Recovery, longest_lease};
 pub use formats::position::first_key;
 pub use formats::record::{MAX_OWNER, Record, RecordBuffer};
+pub use formats::talk::{
+    Answer, Content, MAX_ANSWER, MAX_MEMORY, MAX_PAGE, Memory, Message, Page, Summary,
+};
 pub use locks::hold::{ClientId, Hold, HoldSpec, Holds, Lock, Mode, Owner, Stage, Terms};
 pub use locks::table::{KeyRef, LockId};
 pub use locks::token::{StoredTokens, Token, Tokens};

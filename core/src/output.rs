@@ -1,10 +1,10 @@
 //! What the engine returns: a reply, and effects.
 
 use crate::containers::bytes::Bytes;
+use crate::failover::quarantine::Quarantine;
 use crate::locks::hold::{ClientId, Owner};
 use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::Token;
-use crate::time::Millis;
 use smallvec::SmallVec;
 
 /// Why the lock of a key is not available on this server.
@@ -61,8 +61,8 @@ pub(crate) type Outcome = Result<Reply, Refusal>;
 pub enum Refusal {
     /// The wait queues are full.
     QueueFull,
-    /// The server grants no locks during its quarantine, which ends after the given time.
-    Quarantine(Millis),
+    /// The server may not know all locks.
+    Quarantine(Quarantine),
     /// Waiting would cause a deadlock: each owner in this list would wait for the next one, and the
     /// last owner for the first. Each list entry contains an owner and the key that the owner waits
     /// for.
@@ -114,6 +114,8 @@ pub enum EndReason {
     Undelivered,
     /// A new hold of the same owner replaced the old hold, which can happen after SWAPDB.
     Replaced,
+    /// Notes show that another owner may have had the lock.
+    Doubtful,
     /// The cooldown ended.
     CooledDown,
 }
@@ -158,6 +160,13 @@ pub enum Effect {
         /// Why the owner lost the lock.
         reason: EndReason,
     },
+    /// A note added or changed a hold. The server must store the handle of the lock.
+    Merged {
+        /// The lock that the hold belongs to.
+        lock: LockId,
+        /// The token of the hold.
+        token: Token,
+    },
     /// A hold ended. If the key still stores the handle of a lock that no longer exists, the server
     /// must delete the key.
     Ended {
@@ -179,6 +188,10 @@ pub enum Effect {
     },
     /// Propagate the wait queue record of an owner that has joined or left a queue.
     Queue(Bytes),
+    /// Propagate an encoded [`crate::Message`] to the replicas.
+    Message(Bytes),
+    /// Send an encoded [`crate::Answer`] to the master.
+    Answer(Bytes),
     /// Publish the name of the owner that was granted a lock.
     Publish {
         /// The channel.
@@ -195,8 +208,9 @@ impl Effect {
             Self::Granted { lock, .. }
             | Self::Extended { lock, .. }
             | Self::Cooling { lock, .. }
+            | Self::Merged { lock, .. }
             | Self::Ended { lock, .. } => Some(*lock),
-            Self::Key { .. } | Self::Reply { .. } | Self::Queue(_) | Self::Publish { .. } => None,
+            _ => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Clock readings and durations.
 
 /// A duration in whole milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(u64);
 
 impl Millis {
@@ -23,7 +23,7 @@ impl Millis {
 
 /// A reading of the boot clock in nanoseconds. The boot clock never jumps, and it keeps running
 /// while the machine is suspended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootTime(u64);
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -43,6 +43,12 @@ impl BootTime {
     #[must_use]
     pub const fn after(self, duration: Millis) -> Self {
         Self(self.0.saturating_add(duration.0.saturating_mul(NS_PER_MS)))
+    }
+
+    /// Returns the time that is `duration` earlier, but not before the machine started.
+    #[must_use]
+    pub const fn before(self, duration: Millis) -> Self {
+        Self(self.0.saturating_sub(duration.0.saturating_mul(NS_PER_MS)))
     }
 
     /// Returns the duration from `self` to `later`, rounded up to whole milliseconds. Returns zero

@@ -226,7 +226,7 @@ fn the_sessions_of_an_old_master_end_in_batches() {
         hold(&mut server, &lock.to_string(), 1, session(1, EXCLUSIVE));
     }
     let _ = server.step(NOW, Event::Demoted);
-    let _ = server.step(NOW, Event::Promoted { doubt_until: Some(at(10_000).boot) });
+    let _ = server.step(NOW, Event::Promoted { old_master_until: Some(at(10_000).boot) });
     for left in (0..LOCKS / MAX).rev() {
         let _ = server.expire(NOW, MAX);
         assert_eq!(server.engine.locks(), left * MAX);

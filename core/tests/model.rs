@@ -160,7 +160,7 @@ impl TokenModel {
             let _ = server.step(now, Event::LoadTokens(tokens(generation + 1)));
             return;
         }
-        let _ = server.step(now, Event::Promoted { doubt_until: None });
+        let _ = server.step(now, Event::Promoted { old_master_until: None });
         if self.without == Some(TokenRule::Generation) {
             let _ = server.step(now, Event::LoadTokens(tokens(generation)));
         }
@@ -414,10 +414,10 @@ impl HolderModel {
                 Turn::Promote => {
                     view.cut_for = view.cut_for.or(Some(0));
                     view.promoted_for = Some(0);
-                    let doubt_until = Some(at(ms + CUT_OFF_MS).boot);
-                    let doubt_until =
-                        doubt_until.filter(|_| self.without != Some(HolderRule::Doubt));
-                    let _ = servers[1].step(at(ms), Event::Promoted { doubt_until });
+                    let old_master_until = Some(at(ms + CUT_OFF_MS).boot);
+                    let old_master_until =
+                        old_master_until.filter(|_| self.without != Some(HolderRule::Doubt));
+                    let _ = servers[1].step(at(ms), Event::Promoted { old_master_until });
                     quarantine(&mut servers[1], ms + CUT_OFF_MS + TTL_MS);
                 }
                 Turn::Restart => {
@@ -462,7 +462,7 @@ impl HolderModel {
             let hold =
                 holds.map(|it| (it.owner.to_vec(), left(it.until), it.terms().session.is_some()));
             view.holds[index] = hold.collect();
-            let left = server.engine.quarantine_left(at(ms));
+            let left = server.engine.quarantine(at(ms)).map(|it| it.left);
             view.quarantine_left[index] = left.map_or(0, Millis::get);
         }
         view.beliefs = view.beliefs.map(|until| until.saturating_sub(ms));

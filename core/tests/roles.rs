@@ -10,9 +10,9 @@ fn a_master_that_is_soon_promoted_again_uses_another_generation_than_its_success
     let (mut old, mut new) = (Engine::default(), Engine::default());
     let _ = old.step(now, Event::Started);
     let _ = old.step(now, Event::Demoted);
-    let _ = new.step(now, Event::Promoted { doubt_until: None });
+    let _ = new.step(now, Event::Promoted { old_master_until: None });
     // The old master is promoted again before it receives any data from the new master.
-    let _ = old.step(now, Event::Promoted { doubt_until: None });
+    let _ = old.step(now, Event::Promoted { old_master_until: None });
     assert_ne!(old.tokens().generation(), new.tokens().generation());
 }
 
@@ -21,7 +21,7 @@ fn a_master_that_returns_reports_the_waiters_that_left_before_its_demotion() {
     let (mut engine, now) = (Engine::default(), Now::default());
     let mut step = |event: Event<'_>| engine.step(now, event).effects;
     step(Event::Configure(Settings { replicate_queue: true, ..Settings::default() }));
-    step(Event::Promoted { doubt_until: None });
+    step(Event::Promoted { old_master_until: None });
     let spec = HoldSpec { ttl: Millis::new(60_000), ..HoldSpec::default() };
     let client = ClientId::new(1).expect("not zero");
     let mut at = KeyRef { db: 0, key: b"k", lock: None };
@@ -33,7 +33,7 @@ fn a_master_that_returns_reports_the_waiters_that_left_before_its_demotion() {
     }
     step(Event::Closed(client));
     step(Event::Demoted);
-    step(Event::Promoted { doubt_until: None });
+    step(Event::Promoted { old_master_until: None });
     let effects = step(Event::Expire(1));
     assert!(matches!(effects[..], [Effect::Queue(_)]), "{effects:?}");
 }

@@ -155,7 +155,21 @@ impl Scene {
             ["the", "server", "restarts"] => self.restart(),
             ["the", "replica", "loses", "its", "master"] => self.is_connected = false,
             ["the", "replica", "becomes", "the", "master"] => self.promote(None),
-            ["the", "replica", "becomes", "the", "master,", "in", "doubt", "until", time, "ms"] => {
+            [
+                "the",
+                "replica",
+                "becomes",
+                "the",
+                "master;",
+                "the",
+                "old",
+                "one",
+                "may",
+                "grant",
+                "until",
+                time,
+                "ms",
+            ] => {
                 let until = at(number(time)).boot;
                 self.promote(Some(until));
                 let _ = self.master.step(self.now, Event::Quarantine(Some(until)));
@@ -191,7 +205,7 @@ impl Scene {
 
     /// Tells the master up to which line of the script its replica has the changes.
     fn report(&mut self, confirmed: u64) {
-        let event = Event::Report { offset: self.offset, replicas: &[(1, confirmed)] };
+        let event = Event::Report { offset: self.offset, replicas: &[confirmed] };
         let (_, effects) = self.master.step(self.now, event);
         self.tell(&effects);
     }
@@ -233,14 +247,14 @@ impl Scene {
         self.master = server;
     }
 
-    fn promote(&mut self, doubt_until: Option<BootTime>) {
+    fn promote(&mut self, old_master_until: Option<BootTime>) {
         let (_, effects) = self.master.step(self.now, Event::Demoted);
         self.tell(&effects);
         std::mem::swap(&mut self.master, &mut self.replica);
         self.master.sent.clear();
         self.is_connected = false;
         let _ = self.master.step(self.now, Event::Configure(self.settings));
-        let _ = self.master.step(self.now, Event::Promoted { doubt_until });
+        let _ = self.master.step(self.now, Event::Promoted { old_master_until });
     }
 
     fn command(&mut self, client: ClientId, words: &[&str]) -> (Reply, Vec<Seen>) {
@@ -339,7 +353,7 @@ impl Scene {
                     }
                     format!("client {} gets {}", client.get(), in_words(reply))
                 }
-                Effect::Publish { .. } | Effect::Queue(_) | Effect::Key { .. } => continue,
+                _ => continue,
             };
             self.say(&sentence);
             let lock = effect.lock().filter(|&lock| self.master.engine.lock(lock).is_none());
@@ -405,6 +419,7 @@ fn because(owner: &[u8], reason: EndReason) -> String {
         EndReason::SessionClosed => format!("the session of {owner} ended"),
         EndReason::Broken => format!("the hold of {owner} is broken"),
         EndReason::Undelivered => format!("{owner} never got the token"),
+        EndReason::Doubtful => format!("notes contradict the hold of {owner}"),
         EndReason::Replaced => format!("{owner} got it again"),
         EndReason::CooledDown => format!("the cooldown after {owner} ended"),
     }
@@ -424,7 +439,7 @@ fn in_words(reply: &Reply) -> String {
 fn error(refusal: &Refusal) -> String {
     match refusal {
         Refusal::QueueFull => "too many wait".into(),
-        Refusal::Quarantine(left) => format!("nothing is granted for {} ms", left.get()),
+        Refusal::Quarantine(it) => format!("nothing is granted for {} ms", it.left.get()),
         Refusal::Deadlock(cycle) => {
             let waits =
                 |(owner, key): &(Bytes, Bytes)| format!("{} waits for {}", text(owner), text(key));

@@ -2,14 +2,14 @@
 
 use super::arguments::{Arguments, KEY};
 use super::dispatch;
-use crate::data_type;
 use crate::effects::{self, Origin};
 use crate::error::Error;
-use crate::features::confirm;
+use crate::features::{confirm, recovery};
 use crate::server::api::Access;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::state;
+use crate::{channel, data_type};
 use redis_lock_core::{Event, FailPoint, Record, StoredTokens};
 use std::ffi::CStr;
 
@@ -74,6 +74,11 @@ pub fn grant(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
 }
 
 pub fn end(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
+    if channel::is_message(args) && ctx.flags().is_replicated() {
+        recovery::receive(ctx, args);
+        confirm::note_change();
+        return Reply::Integer(1);
+    }
     apply(ctx, || {
         let mut args = Arguments::new(&END, args);
         let name = args.required()?;

@@ -2,7 +2,7 @@
 //!
 //! Changing a setting affects new requests, but not existing holds.
 
-use crate::features::{confirm, quarantine};
+use crate::features::{confirm, quarantine, recovery};
 use crate::server::Context;
 use crate::server::setting::{Kind, Setting, register as register_settings};
 use crate::server::socket;
@@ -64,7 +64,8 @@ pub fn register(ctx: Context<'_>) -> Result<(), String> {
 pub fn apply_changes(ctx: Context<'_>) {
     read_server_settings(ctx);
     quarantine::end_if_off();
-    confirm::look(ctx);
+    recovery::apply_switch(ctx);
+    confirm::check_soon();
 }
 
 /// Reads the server settings `io-threads` and `maxclients`.

@@ -1,82 +1,80 @@
-//! Server facts for `redislock.confirm-grants`: how far each replica is, and which replica has
-//! joined by a full resynchronization.
+//! Server facts for `redislock.confirm-grants`: how far each replica is, and whether this server can
+//! keep the promise of one holder.
 //!
 //! A master withholds a positive reply until a replica has reported an offset that includes the
 //! change. A replica reports its offset as soon as it has applied changes to locks. Some replicas
 //! cannot do that on their own, so the master also asks.
 
-use crate::effects::{self, propagate_nothing};
+use super::recovery::is_on;
 use crate::server::Context;
-use crate::server::api::{Flags, Level, is_write_paused, log};
+use crate::server::api::{Level, OwnedName, is_write_paused, log};
 use crate::server::global::Global;
-use crate::state;
-use redis_lock_core::{BootTime, Event, MAX_REPLICAS, Millis, Now};
+use crate::{channel, effects, state};
+use redis_lock_core::{BootTime, Cause, Event, Millis, Now};
 use std::ffi::CStr;
 
-struct Replica {
-    address: String,
-    /// The number of the connection. A replica that reconnects gets a new number.
-    connection: u64,
-}
+const SECOND: Millis = Millis::new(1_000);
 
-struct Replicas {
-    /// The replicas, in the order of ROLE.
-    online: Vec<Replica>,
-    last_connection: u64,
-    /// The number of full resynchronizations at the last look, or `None` while the setting is off.
-    full_syncs: Option<u64>,
+/// A new master is in this state for a moment, so it is not worth a line in the server log.
+const NO_REPLICA: &CStr = c"no replica";
+
+struct Facts {
     /// Whether this replica has applied changes that it has not reported to its master.
     owes_report: bool,
-    /// Whether the master must send something that its replicas can confirm.
-    must_ask: bool,
-    /// The number of withheld replies at the last request for offsets, or `None` if a new request
-    /// is needed in any case.
-    asked_at: Option<u64>,
+    /// Until this time, a replica that has loaded a snapshot repeats its report.
+    repeats_until: BootTime,
+    /// The number of withheld replies at the last request for offsets.
+    asked_at: u64,
+    /// The time of the next check of the replicas and the settings.
+    next_check: BootTime,
+    verdict: &'static CStr,
 }
 
-static REPLICAS: Global<Replicas> = Global::new(Replicas {
-    online: Vec::new(),
-    last_connection: 0,
-    full_syncs: Some(0),
+static FACTS: Global<Facts> = Global::new(Facts {
     owes_report: false,
-    must_ask: false,
-    asked_at: None,
+    repeats_until: BootTime::from_ns(0),
+    asked_at: 0,
+    next_check: BootTime::from_ns(0),
+    verdict: c"off",
 });
-
-fn is_on() -> bool {
-    state::read(|engine| engine.settings().confirm_grants)
-}
 
 /// Records that this replica has applied a change from its master.
 pub fn note_change() {
     if is_on() && !state::is_master() {
-        REPLICAS.with(|replicas| replicas.owes_report = true);
+        FACTS.with(|facts| facts.owes_report = true);
     }
+}
+
+/// After a snapshot, the master sends nothing before the next report, and can miss the first one.
+pub fn note_load() {
+    FACTS.with(|facts| facts.repeats_until = state::boot_now().after(SECOND));
+}
+
+/// Makes the next call of [`cron`] check the replicas and the settings.
+pub fn check_soon() {
+    FACTS.with(|facts| facts.next_check = BootTime::default());
 }
 
 /// On a replica, reports the offset to the master. On a master, passes the reports of the replicas
 /// to the engine.
 pub fn exchange_reports(ctx: Context<'_>, now: Now) {
-    if REPLICAS.with(|replicas| std::mem::take(&mut replicas.owes_report)) {
+    if FACTS.with(|facts| std::mem::take(&mut facts.owes_report)) {
         ctx.report_offset();
     }
-    if !state::read(|engine| engine.needs_report()) || !state::is_master() {
-        return;
+    if state::read(|engine| engine.needs_report()) {
+        // The answer to a request does not include the request itself, so read the offset first.
+        pass_reports(ctx, now);
+        if owes_request() {
+            FACTS.with(|facts| facts.asked_at = withheld_replies());
+            ctx.ask_for_offsets();
+        }
     }
-    let replication = ctx.replication(false);
-    // The answer to a request does not include the request itself, so read the offset first.
-    if owes_request() {
-        REPLICAS.with(|replicas| replicas.asked_at = Some(withheld_replies()));
-        ctx.ask_for_offsets();
+}
+
+fn pass_reports(ctx: Context<'_>, now: Now) {
+    if let Some(it) = ctx.replication() {
+        effects::apply(ctx, now, Event::Report { offset: it.offset, replicas: &it.replicas });
     }
-    let Some(replication) = replication else { return };
-    // The server reports each change of the list, so both lists have the same order.
-    let reports: Vec<(u64, u64)> = REPLICAS.with(|replicas| {
-        debug_assert_eq!(replicas.online.len(), replication.replicas.len());
-        let reports = replicas.online.iter().zip(&replication.replicas);
-        reports.map(|(replica, (_, offset))| (replica.connection, *offset)).collect()
-    });
-    effects::apply(ctx, now, Event::Report { offset: replication.offset, replicas: &reports });
 }
 
 fn withheld_replies() -> u64 {
@@ -86,122 +84,73 @@ fn withheld_replies() -> u64 {
 /// Returns whether [`exchange_reports`] must ask the replicas for their offsets. A request cannot
 /// cover changes of the same call of `before_sleep::run`, because they form one transaction.
 pub fn owes_request() -> bool {
-    state::read(|engine| engine.needs_report() && engine.is_master())
-        && REPLICAS.with(|replicas| replicas.asked_at != Some(withheld_replies()))
+    state::read(|engine| engine.needs_report())
+        && FACTS.with(|facts| facts.asked_at != withheld_replies())
         && !is_write_paused()
 }
 
-/// After a full resynchronization, sends the replicas a command that changes nothing, so that
-/// another replica can end the doubt.
-pub fn ask(ctx: Context<'_>) {
-    if REPLICAS.with(|replicas| std::mem::take(&mut replicas.must_ask)) {
-        propagate_nothing(ctx);
-        REPLICAS.with(|replicas| replicas.asked_at = None);
-    }
-}
-
-/// Looks for replicas that have joined or left this server. The server calls the module as soon as
-/// a replica has joined, before it reads a report of that replica.
-pub fn look(ctx: Context<'_>) {
-    if !is_on() {
-        REPLICAS.with(|replicas| replicas.full_syncs = None);
-        return;
-    }
-    let replication = ctx.replication(true).unwrap_or_default();
-    let count = ctx.server_info(c"stats", c"sync_full").and_then(|count| count.parse().ok());
-    let count: u64 = count.unwrap_or_default();
-    let (joined, witness) = REPLICAS.with(|replicas| {
-        let witness = replicas.update(&replication.replicas);
-        // Replicas that joined while the setting was off do not count.
-        let before = replicas.full_syncs.replace(count).unwrap_or(count);
-        replicas.must_ask |= count != before;
-        // CONFIG RESETSTAT resets the count, which looks like a new replica.
-        (if count < before { 1 } else { count - before }, witness)
-    });
-    if joined > 0 {
-        let witness = witness.filter(|_| joined == 1);
-        state::note(Event::Joined { offset: replication.offset, witness });
-    }
-    state::note(Event::Replicas(replication.replicas.len()));
-    state::request_work();
-}
-
-impl Replicas {
-    /// Updates the list of replicas. Returns a connection that existed already before.
-    fn update(&mut self, now: &[(String, u64)]) -> Option<u64> {
-        // While a replica reconnects, the server can list its old and its new connection.
-        let is_single = |address: &String| now.iter().filter(|it| it.0 == *address).count() == 1;
-        let before = std::mem::take(&mut self.online);
-        let known = |address: &String| {
-            let mut same = before.iter().filter(|it| it.address == *address);
-            same.next().filter(|_| same.next().is_none() && is_single(address))
-        };
-        let mut witness = None;
-        for (address, _) in now {
-            let connection = known(address).map(|it| it.connection);
-            witness = witness.or(connection);
-            self.last_connection += u64::from(connection.is_none());
-            let connection = connection.unwrap_or(self.last_connection);
-            self.online.push(Replica { address: address.clone(), connection });
-        }
-        witness
-    }
-}
-
-/// Runs once a second. A replica can join, forget its locks and leave again before the server
-/// reports it.
+/// Counts the replicas and checks the settings, once a second.
 pub fn cron(ctx: Context<'_>) {
-    static NEXT: Global<BootTime> = Global::new(BootTime::from_ns(0));
-    let now = state::boot_now();
-    if NEXT.with(|next| now < *next) {
+    let now = state::now();
+    if FACTS.with(|facts| now.boot < facts.repeats_until) {
+        note_change();
+    }
+    if FACTS.with(|facts| now.boot < facts.next_check) {
         return;
     }
-    NEXT.with(|next| *next = now.after(Millis::new(1_000)));
-    check(ctx);
-    look(ctx);
+    // The server has propagated all changes before it calls the module periodically.
+    if is_on() && state::is_master() {
+        pass_reports(ctx, now);
+    }
+    let verdict = judge(ctx, now);
+    let before = FACTS.with(|facts| {
+        // A replica that has just come online reports its offset a moment later.
+        let pause = if verdict == NO_REPLICA { Millis::ZERO } else { SECOND };
+        facts.next_check = now.boot.after(pause);
+        std::mem::replace(&mut facts.verdict, verdict)
+    });
+    if ![before, c"ok", c"off", NO_REPLICA].contains(&verdict) {
+        let reason = verdict.to_string_lossy();
+        log(Level::Warning, &format!("redislock.confirm-grants cannot keep its promise: {reason}"));
+    }
 }
 
 /// Returns why this server cannot keep the promise of `redislock.confirm-grants`, or `ok`.
-fn judge(ctx: Context<'_>) -> &'static CStr {
-    /// With a longer `redislock.max-ttl-ms`, a doubt can stop all grants for hours.
-    const LONG: Millis = Millis::new(3_600_000);
+fn judge(ctx: Context<'_>, now: Now) -> &'static CStr {
     // INFO works even if an operator has renamed CONFIG.
     let memory = |name| ctx.server_info(c"memory", name).unwrap_or_default();
-    if !is_on() {
+    let lacks = |command: &[u8]| ctx.command_flags(OwnedName::new(command).name()).is_none();
+    let cause = state::read(|engine| engine.quarantine(now)).map(|it| it.cause);
+    if channel::restore_tls(ctx).is_err() {
+        c"tls-cluster could not be set back"
+    } else if !is_on() {
         c"off"
-    } else if !Flags::of_server().has_aof() {
-        c"appendonly is no"
-    } else if ctx.replication(false).is_none() && state::is_master() {
-        c"ROLE has been renamed"
-    } else if REPLICAS.with(|replicas| replicas.online.len()) > MAX_REPLICAS {
-        c"more than two replicas"
     } else if memory(c"maxmemory_policy").starts_with("allkeys") && memory(c"maxmemory") != "0" {
         c"maxmemory-policy can evict locks"
+    } else if lacks(b"ROLE") {
+        c"ROLE has been renamed"
+    } else if lacks(b"MIGRATE") {
+        c"MIGRATE has been renamed"
+    } else if ctx.config(c"port").is_none() {
+        c"CONFIG has been renamed"
     } else if state::read(|engine| engine.settings().is_cluster)
         && ctx.config(c"cluster-allow-replica-migration").is_some_and(|it| it == "yes")
     {
         c"cluster-allow-replica-migration is yes"
-    } else if state::max_ttl() > LONG {
-        c"redislock.max-ttl-ms is more than an hour"
+    } else if cause == Some(Cause::Replicas) {
+        c"more than two replicas"
+    } else if state::is_master() {
+        if ctx.has_reporting_replica() { c"ok" } else { NO_REPLICA }
+    } else if ctx.has_reporting_replica() {
+        c"this replica has a replica"
+    } else if channel::has_failed() {
+        c"answers do not reach the master"
     } else {
         c"ok"
     }
 }
 
-/// Checks once a second whether this server can keep the promise, and logs a new reason.
-fn check(ctx: Context<'_>) {
-    let verdict = judge(ctx);
-    let before = VERDICT.with(|known| std::mem::replace(known, verdict));
-    if verdict != before && verdict != c"ok" && verdict != c"off" {
-        let reason = verdict.to_string_lossy();
-        let text = format!("a lock can have two holders after a failover: {reason}");
-        log(Level::Warning, &text);
-    }
-}
-
-static VERDICT: Global<&CStr> = Global::new(c"off");
-
-/// Returns `ok`, `off`, or why a lock can have two holders after a failover.
+/// Returns `ok`, `off`, or why the server cannot keep the promise.
 pub fn verdict() -> &'static CStr {
-    VERDICT.with(|verdict| *verdict)
+    FACTS.with(|facts| facts.verdict)
 }

@@ -1,8 +1,7 @@
 //! After a start or a promotion, the server may have lost holds. During the quarantine, the server
 //! grants no locks until the leases of all lost holds have expired.
 //!
-//! If the AOF or RDB file is complete when the server exits, the module writes a marker file. At
-//! the next start, the module removes the marker file and skips the quarantine.
+//! A server whose AOF or RDB file was complete at its exit needs no quarantine at its next start.
 
 use crate::server::Context;
 use crate::server::api::{Flags, Level, log};
@@ -10,17 +9,12 @@ use crate::server::call::Permission;
 use crate::server::global::Global;
 use crate::state;
 use redis_lock_core::{BootTime, Event, Millis};
-use std::path::Path;
-
-/// The marker file in the server's working directory, which contains the largest token that the
-/// server has issued.
-const MARKER: &str = "redislock.complete";
 
 /// A margin for clocks that run at different speeds.
 const MARGIN: Millis = Millis::new(2_000);
 
 struct Quarantine {
-    /// The token from the marker file, or `None` if there was no valid marker file.
+    /// The largest token at the last exit, or `None` if the server's files may be incomplete.
     complete: Option<u64>,
     /// Whether [`judge`] still has to decide if the server needs a quarantine.
     is_starting: bool,
@@ -36,19 +30,10 @@ fn is_on() -> bool {
     state::read(|engine| engine.settings().quarantine)
 }
 
-/// Reads and removes the marker file, and begins a quarantine if `redislock.quarantine` is on.
-/// After the server has loaded its AOF or RDB file, [`judge`] decides whether the quarantine
-/// continues.
-pub fn begin_at_start() {
-    let complete = std::fs::read_to_string(MARKER).ok().and_then(|text| text.trim().parse().ok());
-    // Do not trust a marker file that cannot be removed, because it may come from an earlier
-    // shutdown. Without `sync_all`, a removed marker file could reappear after a power failure.
-    let is_removed =
-        std::fs::remove_file(MARKER).and_then(|()| std::fs::File::open(".")?.sync_all()).is_ok();
-    QUARANTINE.with(|quarantine| {
-        quarantine.complete = complete.filter(|_| is_removed);
-        quarantine.is_starting = true;
-    });
+/// Begins a quarantine if `redislock.quarantine` is on. After the server has loaded its AOF or RDB
+/// file, [`judge`] decides whether the quarantine continues.
+pub fn begin_at_start(complete: Option<u64>) {
+    QUARANTINE.with(|it| (it.complete, it.is_starting) = (complete, true));
     if is_on() && state::is_master() {
         state::note(Event::Quarantine(Some(state::now().boot.after(state::max_ttl()))));
     }
@@ -130,13 +115,13 @@ pub fn cron(ctx: Context<'_>, permission: impl FnOnce(Context<'_>) -> Permission
     let can_write = !matches!(permission(ctx), Permission::Refused(_));
     QUARANTINE.with(|quarantine| quarantine.is_waiting_for_replicas = !can_write);
     let cut_off = cut_off(ctx);
-    state::note(Event::Doubt(state::now().boot.after(cut_off)));
+    state::note(Event::OldMaster(state::now().boot.after(cut_off)));
     last_for(cut_off);
 }
 
 /// Ends the quarantine if `redislock.quarantine` is off.
 pub fn end_if_off() {
-    if !is_on() && state::read(|engine| engine.quarantine_left(state::now())).is_some() {
+    if !is_on() && state::read(|engine| engine.quarantine(state::now())).is_some() {
         end();
     }
 }
@@ -147,17 +132,12 @@ fn end() {
     state::request_work();
 }
 
-/// Writes the marker file if the AOF or RDB file is complete. The server calls [`shutdown`] when it
-/// exits, after it has saved its data.
-pub fn shutdown(ctx: Context<'_>) {
-    let is_granting = state::read(|engine| engine.quarantine_left(state::now())).is_none();
-    if !is_on() || !state::is_master() || !is_granting || !has_complete_files(ctx) {
-        return;
-    }
-    let largest = state::read(|engine| engine.tokens().stored().largest);
-    if let Err(error) = write_marker(&largest.to_string()) {
-        log(Level::Warning, &format!("the next start begins a quarantine: {MARKER}: {error}"));
-    }
+/// Returns the largest token if the next start needs no quarantine. The server is about to exit, and
+/// has saved its data.
+pub fn token_at_exit(ctx: Context<'_>) -> Option<u64> {
+    let is_granting = state::read(|engine| engine.quarantine(state::now())).is_none();
+    let is_complete = is_on() && state::is_master() && is_granting && has_complete_files(ctx);
+    is_complete.then(|| state::read(|engine| engine.tokens().stored().largest))
 }
 
 fn has_complete_files(ctx: Context<'_>) -> bool {
@@ -168,13 +148,4 @@ fn has_complete_files(ctx: Context<'_>) -> bool {
     }
     field(c"rdb_changes_since_last_save").as_deref() == Some("0")
         && field(c"rdb_last_bgsave_status").as_deref() == Some("ok")
-}
-
-/// Writes the marker file atomically: after a crash, the file is either complete or missing.
-fn write_marker(text: &str) -> std::io::Result<()> {
-    let new = format!("{MARKER}.new");
-    std::fs::write(&new, text)?;
-    std::fs::File::open(&new)?.sync_all()?;
-    std::fs::rename(&new, MARKER)?;
-    std::fs::File::open(Path::new("."))?.sync_all()
 }

@@ -71,7 +71,10 @@ pub(super) fn missing_function() -> Option<&'static str> {
         RedisModule_SelectDb RedisModule_ServerInfoGetFieldC RedisModule_SetCommandInfo
         RedisModule_SetDisconnectCallback RedisModule_SetExpire RedisModule_SetModuleOptions
         RedisModule_SignalModifiedKey RedisModule_StringPtrLen RedisModule_SubscribeToServerEvent
-        RedisModule_UnblockClient
+        RedisModule_UnblockClient RedisModule_GetRandomBytes RedisModule_RegisterCommandFilter
+        RedisModule_UnregisterCommandFilter RedisModule_CommandFilterArgsCount
+        RedisModule_CommandFilterArgGet RedisModule_CommandFilterArgDelete
+        RedisModule_CommandFilterArgReplace
     }
     None
 }
@@ -122,6 +125,14 @@ pub fn has_event_listeners() -> bool {
     classes & raw::REDISMODULE_NOTIFY_MODULE != 0
 }
 
+/// Returns bytes that nobody can guess.
+pub fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    // SAFETY: the server writes `N` bytes.
+    unsafe { server!(RedisModule_GetRandomBytes)(bytes.as_mut_ptr(), N) };
+    bytes
+}
+
 pub fn add_latency_sample(event: &CStr, ms: u64) {
     // SAFETY: the server copies the event name.
     unsafe { server!(RedisModule_LatencyAddSample)(event.as_ptr(), long(ms)) };
@@ -157,6 +168,11 @@ impl Flags {
     /// report the wrong role.
     pub fn is_replica(self) -> bool {
         self.has(raw::REDISMODULE_CTX_FLAGS_SLAVE)
+    }
+
+    /// Returns whether this replica has loaded its master's data, and is still connected.
+    pub fn has_master_link(self) -> bool {
+        self.has(raw::REDISMODULE_CTX_FLAGS_REPLICA_IS_ONLINE)
     }
 
     pub fn has_aof(self) -> bool {
@@ -495,6 +511,12 @@ impl Key<'_> {
     pub fn delete(&self) {
         // SAFETY: the caller has opened the key with `Access::Write`.
         unsafe { server!(RedisModule_DeleteKey)(self.raw) };
+    }
+
+    /// Sets the TTL of the key.
+    pub fn expire_in(&self, ms: u64) {
+        // SAFETY: the caller has opened the key with `Access::Write`.
+        unsafe { server!(RedisModule_SetExpire)(self.raw, long(ms)) };
     }
 
     /// Removes the TTL that a client has set on the key with EXPIRE.

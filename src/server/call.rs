@@ -48,6 +48,10 @@ impl CallReply {
 
     /// Returns the text of an element. The text is empty if the element is a number or an array.
     pub(super) fn text(&self, path: &[usize]) -> Option<Cow<'_, str>> {
+        self.bytes(path).map(String::from_utf8_lossy)
+    }
+
+    fn bytes(&self, path: &[usize]) -> Option<&[u8]> {
         let (element, mut length) = (self.element(path)?, 0);
         // SAFETY: the element and its text live as long as `self`. For an element without text, the
         // server returns null, which the function `slice` accepts.
@@ -55,7 +59,7 @@ impl CallReply {
             let bytes = server!(RedisModule_CallReplyStringPtr)(element.as_ptr(), &mut length);
             slice(bytes, length)
         };
-        Some(String::from_utf8_lossy(bytes))
+        Some(bytes)
     }
 
     /// Returns an element that is an integer and not negative.
@@ -88,7 +92,20 @@ pub enum Permission {
 impl Context<'_> {
     /// Returns the value of a server setting, or `None` if CONFIG GET is not available.
     pub fn config(self, name: &CStr) -> Option<String> {
-        self.query(c"CONFIG", [b"GET", name.to_bytes()])?.text(&[1]).map(Cow::into_owned)
+        self.config_bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+    }
+
+    /// Like [`Context::config`], for a value that need not be text, such as a password.
+    pub fn config_bytes(self, name: &CStr) -> Option<Vec<u8>> {
+        self.query(c"CONFIG", [b"GET", name.to_bytes()])?.bytes(&[1]).map(<[u8]>::to_vec)
+    }
+
+    /// Runs a command on behalf of the module itself, without propagation. Returns its error.
+    pub fn run(self, command: &CStr, args: &[&[u8]]) -> Result<(), String> {
+        let args: Vec<_> = args.iter().map(|arg| OwnedName::new(arg)).collect();
+        let args: Vec<_> = args.iter().map(OwnedName::name).collect();
+        let reply = self.call(command, c"Ev", &args).0.ok_or("the server refuses the command")?;
+        reply.error().map_or(Ok(()), Err)
     }
 
     /// Returns the path from which the server has loaded a module, or `None` if MODULE LIST is not

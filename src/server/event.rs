@@ -22,8 +22,10 @@ pub enum ServerEvent<'call> {
     Flushed(Option<u32>),
     /// The server swapped two databases.
     Swapped(u32, u32),
-    /// A replica has joined this server and is ready to receive commands, or has left it.
-    ReplicasChanged,
+    /// A replica has joined this server and is ready to receive commands.
+    ReplicaOnline,
+    /// A replica has left this server.
+    ReplicaOffline,
     /// A client connection closed.
     ClientClosed(u64),
     /// The server runs its periodic tasks, `hz` times a second.
@@ -123,7 +125,11 @@ unsafe fn read<'call>(id: u64, subevent: u64, data: *mut c_void) -> Option<Serve
         (raw::REDISMODULE_EVENT_LOADING, what) => ServerEvent::LoadingStarted {
             is_snapshot: what == raw::REDISMODULE_SUBEVENT_LOADING_REPL_START,
         },
-        (raw::REDISMODULE_EVENT_REPLICA_CHANGE, _) => ServerEvent::ReplicasChanged,
+        (
+            raw::REDISMODULE_EVENT_REPLICA_CHANGE,
+            raw::REDISMODULE_SUBEVENT_REPLICA_CHANGE_ONLINE,
+        ) => ServerEvent::ReplicaOnline,
+        (raw::REDISMODULE_EVENT_REPLICA_CHANGE, _) => ServerEvent::ReplicaOffline,
         (raw::REDISMODULE_EVENT_FLUSHDB, raw::REDISMODULE_SUBEVENT_FLUSHDB_START) => {
             // Minus one means all databases.
             ServerEvent::Flushed(u32::try_from(flushed()?.dbnum).ok())

@@ -15,6 +15,7 @@ pub mod clock;
 pub mod command;
 pub mod data_type;
 pub mod event;
+pub mod filter;
 pub mod global;
 pub mod guarded_callback;
 pub mod load;

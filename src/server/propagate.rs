@@ -37,6 +37,13 @@ impl Context<'_> {
         unsafe { server!(RedisModule_ReplicateVerbatim)(self.as_ptr()) };
     }
 
+    /// Propagates a command to the replicas, but not to the AOF. The server must accept writes.
+    pub fn replicate_to_replicas(self, command: &CStr, args: &[Name<'_>]) {
+        let (command, format, list) = (command.as_ptr(), c"Av".as_ptr(), args.as_ptr());
+        // SAFETY: the arguments match the format `v`: a list of strings and its length.
+        unsafe { server!(RedisModule_Replicate)(self.as_ptr(), command, format, list, args.len()) };
+    }
+
     /// Propagates `command key arg`, possibly followed by more arguments of the client's command.
     /// `command` must ignore all arguments after `arg`.
     ///

@@ -1,7 +1,8 @@
 //! How far replicas are in the replication stream. The module API has no functions for this, so the
 //! module calls the server's own commands.
 
-use super::api::{Context, server};
+use super::api::{Context, OwnedName};
+use std::ffi::CString;
 use std::sync::OnceLock;
 
 /// The state of a master, as ROLE reports it.
@@ -9,27 +10,28 @@ use std::sync::OnceLock;
 pub struct Replication {
     /// The replication offset of the master.
     pub offset: u64,
-    /// For each connected replica, its address and the offset that it has confirmed.
-    pub replicas: Vec<(String, u64)>,
+    /// The offset that each replica has confirmed.
+    pub replicas: Vec<u64>,
 }
 
 impl Context<'_> {
     /// Returns the offsets of this master and its replicas, or `None` on a replica, or if ROLE has
-    /// been renamed. Reading the addresses takes longer, so they are empty unless needed.
-    pub fn replication(self, with_addresses: bool) -> Option<Replication> {
+    /// been renamed.
+    pub fn replication(self) -> Option<Replication> {
         let role = self.query(c"ROLE", [])?;
         if role.text(&[0])? != "master" {
             return None;
         }
-        let replicas = (0..).map_while(|index| {
-            let field = |field| role.text(&[2, index, field]);
-            let address = match with_addresses {
-                true => format!("{}:{}", field(0)?, field(1)?),
-                false => String::new(),
-            };
-            Some((address, field(2)?.parse().unwrap_or_default()))
-        });
+        let offsets = (0..).map_while(|index| role.text(&[2, index, 2]));
+        let replicas = offsets.map(|offset| offset.parse().unwrap_or_default());
         Some(Replication { offset: role.number(&[1])?, replicas: replicas.collect() })
+    }
+
+    /// Returns whether a replica of this server has reported an offset. Backup tools do not.
+    pub fn has_reporting_replica(self) -> bool {
+        let name = |index| CString::new(format!("slave{index}")).ok();
+        let mut lines = (0..).map_while(|index| self.server_info(c"replication", &name(index)?));
+        lines.any(|line| line.contains("state=online") && !line.contains(",offset=0,"))
     }
 
     /// Makes this replica report its replication offset to its master. Otherwise, a replica reports
@@ -53,16 +55,8 @@ impl Context<'_> {
         if self.kind().is_valkey {
             return;
         }
-        // SAFETY: the arguments match the format `cc`: two C strings. `A` omits the AOF.
-        unsafe {
-            server!(RedisModule_Replicate)(
-                self.as_ptr(),
-                c"REPLCONF".as_ptr(),
-                c"Acc".as_ptr(),
-                c"GETACK".as_ptr(),
-                c"*".as_ptr(),
-            );
-        }
+        let [word, all] = [&b"GETACK"[..], b"*"].map(OwnedName::new);
+        self.replicate_to_replicas(c"REPLCONF", &[word.name(), all.name()]);
     }
 
     /// Reads INFO at the first use, because the server starts its I/O threads after it has loaded

@@ -1,6 +1,7 @@
 //! Byte strings: names of keys, owners and channels.
 
 use std::fmt::{self, Debug, Formatter};
+use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 /// Bytes on the heap.
@@ -121,6 +122,12 @@ impl<const N: usize> PartialEq for ShortBytes<N> {
 }
 
 impl<const N: usize> Eq for ShortBytes<N> {}
+
+impl<const N: usize> Hash for ShortBytes<N> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (**self).hash(hasher);
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -2,12 +2,12 @@
 
 use super::state::Engine;
 use crate::event::{Acquire, Wait};
-use crate::failover::doubt::longest_lease;
+use crate::failover::{quarantine::Act, recovery::longest_lease};
 use crate::locks::hold::{ClientId, Lease, Terms};
 use crate::locks::table::{KeyRef, distinct};
 use crate::output::{Outcome, Refusal, Reply, Unconfirmed};
 use crate::time::Now;
-use crate::waiting::queue::WaiterId;
+use crate::waiting::{queue::WaiterId, undelivered::hold_ids};
 
 impl Engine {
     pub(super) fn acquire(&mut self, now: Now, request: &Acquire<'_>) -> Outcome {
@@ -53,24 +53,17 @@ impl Engine {
         if !keys.iter().all(|at| self.locks.admits(at, spec.terms.mode)) {
             return self.wait(now, keys, request);
         }
-        match self.quarantine_left(now) {
-            Some(left) if wait == Wait::No => match client.filter(|_| self.has_short_doubt(now)) {
-                Some(client) => {
-                    let wait = Wait::Block(client, Some(now.boot.after(left)));
-                    self.wait(now, keys, &Acquire { wait, ..*request })
-                }
-                None => Err(Refusal::Quarantine(left)),
-            },
-            None if !keys.iter().any(|at| self.has_waiters(now, at)) => {
-                let token = self.grant(now, keys, owner, spec, raise, None)?;
-                if let Some(client) = client {
-                    self.expect(client, keys, token, Lease::default());
-                }
-                let replies = (Reply::Token(token), Unconfirmed::Grant);
-                Ok(self.withhold(now, client, (keys, owner), replies))
-            }
-            _ => self.wait(now, keys, request),
+        if wait == Wait::No {
+            self.may(now, Act::Try)?;
         }
+        let must_wait = wait != Wait::No && self.quarantine(now).is_some();
+        if must_wait || keys.iter().any(|at| self.has_waiters(now, at)) {
+            return self.wait(now, keys, request);
+        }
+        let token = self.grant(now, keys, owner, spec, raise, None)?;
+        let holds = client.map(|client| self.expect(client, keys, token, Lease::default()));
+        let holds = || holds.unwrap_or_default();
+        Ok(self.withhold(now, client, holds, Reply::Token(token), Unconfirmed::Grant))
     }
 
     /// Returns the owner's waiting request for `keys`, if there is one. Returns an error if the
@@ -94,19 +87,16 @@ impl Engine {
     /// same unless the client proposes a larger token.
     fn acquire_again(&mut self, now: Now, keys: &[KeyRef], request: &Acquire) -> Outcome {
         let &Acquire { client, owner, spec, raise, .. } = request;
-        // The owner may have released the lock on another master.
-        self.doubt_left(now).map_or(Ok(()), |left| Err(Refusal::Quarantine(left)))?;
         let mut token = None;
         for at in keys {
-            let held = at.lock.zip(self.locks.live_hold(now.boot, at, owner));
-            let (lock, hold) = held.ok_or(Refusal::SomeKeys)?;
+            let hold = self.locks.live_hold(now.boot, at, owner).ok_or(Refusal::SomeKeys)?;
             if hold.mode() != spec.terms.mode {
                 return Err(Refusal::OtherMode);
             }
             if token.replace(hold.token).is_some_and(|token| token != hold.token) {
                 return Err(Refusal::SomeKeys);
             }
-            self.may_renew(now, lock, hold)?;
+            self.may(now, Act::Renew(hold.until))?;
         }
         let raise = spec.proposal(now.wall, raise);
         let Some(token) = token.max(raise) else { return Ok(Reply::Nil) };
@@ -122,6 +112,6 @@ impl Engine {
             });
         }
         let refusal = if raise.is_some() { Unconfirmed::Token } else { Unconfirmed::Grant };
-        Ok(self.withhold(now, client, (keys, owner), (Reply::Token(token), refusal)))
+        Ok(self.withhold(now, client, || hold_ids(keys, token), Reply::Token(token), refusal))
     }
 }

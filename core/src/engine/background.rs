@@ -11,37 +11,37 @@ impl Engine {
         for _ in 0..max {
             let abandoned = self.connections.undelivered.next_abandoned();
             let Some(id) = abandoned.or_else(|| self.locks.take_closed()) else { break };
-            self.visit(now, id);
+            self.visit(now, id, |_, _| {});
             // The lock may be gone, for example after FLUSHDB.
             self.connections.undelivered.take_abandoned(id);
         }
         for _ in 0..max {
             let Some(slot) = self.locks.take_due(now.boot) else { break };
             if let Some((id, _)) = self.locks.next_end(slot).filter(|it| it.1 <= now.boot) {
-                self.visit(now, id);
+                self.visit(now, id, |_, _| {});
             }
             self.locks.set_timer(slot);
         }
     }
 
-    /// Settles a lock, but does not grant it to the next waiter. A grant writes to the key. Before
+    /// Settles and changes a lock, but grants nothing. A grant writes to the key. Before
     /// the caller sends [`crate::Event::GrantNext`], it must check that the server accepts that.
-    fn visit(&mut self, now: Now, id: LockId) {
+    pub(super) fn visit(&mut self, now: Now, id: LockId, change: impl FnOnce(&mut Self, &KeyRef)) {
         let Some(lock) = self.locks.get(id) else { return };
         let Some(db) = self.locks.db_of(lock) else { return };
         let key = lock.key.clone();
         let mut at = KeyRef { db, key: &key, lock: Some(id) };
         self.settle(now, &mut at);
-        self.queues.find(db, &key).into_iter().for_each(|queue| self.queues.mark_ready(queue));
+        change(self, &at);
+        self.queues.note_change(&at);
         self.locks.close(&mut at);
     }
 
     /// Removes the lock of a key that the server has deleted or overwritten.
     pub(super) fn unlink(&mut self, now: Now, id: LockId) {
         let Some(lock) = self.locks.unlink(now.boot, id, &mut self.out) else { return };
-        if let Some(queue) = self.locks.db_of(&lock).and_then(|db| self.queues.find(db, &lock.key))
-        {
-            self.queues.mark_ready(queue);
+        if let Some(db) = self.locks.db_of(&lock) {
+            self.queues.note_change(&KeyRef { db, key: &lock.key, lock: None });
         }
     }
 

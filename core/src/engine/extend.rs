@@ -2,6 +2,7 @@
 
 use super::state::Engine;
 use crate::event::Extend;
+use crate::failover::quarantine::Act;
 use crate::locks::hold::Mode;
 use crate::locks::table::{KeyRef, distinct};
 use crate::locks::token::Tokens;
@@ -31,10 +32,10 @@ impl Engine {
         for at in keys {
             let hold = self.locks.live_hold(now.boot, at, owner);
             let hold = hold.filter(|hold| token.is_none_or(|token| token == hold.token));
-            let Some((lock, hold)) = at.lock.zip(hold) else {
+            let Some(hold) = hold else {
                 return Ok(if raise.is_some() { Reply::Nil } else { Reply::No });
             };
-            self.may_renew(now, lock, hold)?;
+            self.may(now, Act::Renew(hold.until))?;
             if raise.is_some() && hold.mode() != Mode::EXCLUSIVE {
                 return Err(Refusal::RaiseShared);
             }
@@ -48,11 +49,11 @@ impl Engine {
                 hold.token = raised.unwrap_or(hold.token);
             });
         }
-        let replies = match raised {
+        let (reply, refusal) = match raised {
             Some(token) => (Reply::Token(token), Unconfirmed::Token),
             None if is_exact => (Reply::Yes, Unconfirmed::ExactLease),
             None => (Reply::Yes, Unconfirmed::Lease),
         };
-        Ok(self.withhold(now, client, (keys, owner), replies))
+        Ok(self.withhold(now, client, Default::default, reply, refusal))
     }
 }

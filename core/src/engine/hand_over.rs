@@ -9,7 +9,7 @@ use crate::locks::token::Token;
 use crate::output::{Effect, EndReason, Refusal, Reply, Unconfirmed};
 use crate::time::{Millis, Now};
 use crate::waiting::queue::{Blocked, Extras, MAX_PER_STEP, QueueId, WaiterId};
-use crate::waiting::undelivered::HoldIds;
+use crate::waiting::undelivered::{HoldIds, hold_ids};
 use std::collections::BTreeSet;
 
 impl Engine {
@@ -48,7 +48,7 @@ impl Engine {
         token: Token,
         before: Lease,
     ) -> HoldIds {
-        let holds: HoldIds = keys.iter().filter_map(|at| Some((at.lock?, token))).collect();
+        let holds = hold_ids(keys, token);
         holds.iter().for_each(|hold| self.connections.undelivered.expect(client, *hold, before));
         holds
     }
@@ -90,7 +90,7 @@ impl Engine {
             // After 256 grants, or in quarantine, the remaining waiters must wait for a later
             // engine step. A waiter for several keys must also wait for a later step, because the
             // server may not have opened all of its keys yet.
-            let is_later = count == MAX_PER_STEP || self.quarantine_left(now).is_some();
+            let is_later = count == MAX_PER_STEP || self.quarantine(now).is_some();
             if is_later || waiter.queues.len() > 1 {
                 // `grant_next` has already tried the waiter `tried`. Try it again only if this loop
                 // has granted the lock to an earlier waiter.
@@ -130,13 +130,12 @@ impl Engine {
         let before = Lease { until: waiter.kept_until.unwrap_or_default(), cooldown: Millis::ZERO };
         for Blocked { client, .. } in connections {
             let holds = token.clone().map(|token| self.expect(client, keys, token, before));
+            let holds = holds.unwrap_or_default();
             let reply = token.clone().map_or_else(Reply::Refused, Reply::Token);
             if token.is_ok() && self.settings.confirm_grants {
-                let replies = (reply, Unconfirmed::Grant);
-                self.withhold(now, Some(client), (keys, &waiter.owner), replies);
+                self.withhold(now, Some(client), || holds, reply, Unconfirmed::Grant);
             } else {
-                let reply = (reply, holds.unwrap_or_default());
-                self.connections.leave(client, reply, &mut self.queues, &mut self.out);
+                self.connections.leave(client, (reply, holds), &mut self.queues, &mut self.out);
             }
         }
         if let (Some(channel), Ok(_)) = (notify, token) {
@@ -174,7 +173,7 @@ impl Engine {
         let mode = self.queues.waiter(id).map(|waiter| waiter.spec.terms.mode);
         mode.is_some_and(|mode| keys.iter().all(|at| self.locks.admits(at, mode)))
             && self.queues.is_first(id)
-            && self.quarantine_left(now).is_none()
+            && self.quarantine(now).is_none()
     }
 
     /// Returns whether the first waiter of any queue may be eligible for a grant.

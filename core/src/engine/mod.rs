@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `step` | passes an event to one of the files below; `audit` checks the result |
 //! | `acquire`, `extend`, `release` | the commands |
-//! | `background`, `roles` | expiry and deleted keys; start, promotion and demotion |
+//! | `roles`, `recover` | start, promotion and demotion; questions, answers and notes |
+//! | `background` | expiry and deleted keys |
 //! | `wait`, `hand_over` | the way into a wait queue and out of it; the grant to the next waiter |
 //! | `replies` | withheld replies, and connections that end |
 //! | `state`, `info` | the parts; questions that change nothing |
@@ -15,6 +16,7 @@ mod background;
 mod extend;
 mod hand_over;
 pub(crate) mod info;
+mod recover;
 mod release;
 mod replies;
 mod roles;

@@ -4,9 +4,8 @@
 //! positive reply until a replica has confirmed the change.
 
 use super::state::Engine;
-use crate::failover::doubt::MAX_CONFIRMATION;
+use crate::failover::recovery::MAX_CONFIRMATION;
 use crate::locks::hold::ClientId;
-use crate::locks::table::KeyRef;
 use crate::output::{Refusal, Reply, Unconfirmed};
 use crate::time::{BootTime, Now};
 use crate::waiting::connections::{State, Withheld};
@@ -29,22 +28,26 @@ impl Engine {
         self.settings.confirm_grants.then(|| client.ok_or(Refusal::CannotWait)).transpose()
     }
 
-    /// Withholds a positive reply to the owner of `keys` if `client` is given. Returns the reply
-    /// for now.
+    /// Withholds a positive reply if `client` is given. `holds` are those that the reply delivers.
+    /// Returns the reply for now.
     pub(super) fn withhold(
         &mut self,
         now: Now,
         client: Option<ClientId>,
-        (keys, owner): (&[KeyRef<'_>], &[u8]),
-        (reply, refusal): (Reply, Unconfirmed),
+        holds: impl FnOnce() -> HoldIds,
+        reply: Reply,
+        refusal: Unconfirmed,
     ) -> Reply {
         let Some(client) = client else { return reply };
-        let hold = |at: &KeyRef<'_>| at.lock.zip(self.locks.live_hold(now.boot, at, owner));
-        let holds = keys.iter().filter_map(hold).map(|(lock, hold)| (lock, hold.token)).collect();
-        let until = hold(&keys[0]).map_or(now.boot, |it| it.1.until);
-        let (applied, offset) = (now.boot, None);
-        let withheld = Withheld { client, reply, refusal, holds, applied, until, offset };
-        self.connections.withhold(withheld);
+        let (holds, deadline) = (holds(), now.boot.after(MAX_CONFIRMATION));
+        self.connections.withhold(Withheld {
+            client,
+            reply,
+            refusal,
+            holds,
+            deadline,
+            offset: None,
+        });
         Reply::Blocked
     }
 
@@ -56,38 +59,31 @@ impl Engine {
 
     /// Returns whether the caller must send [`crate::Event::Report`] before the event loop sleeps.
     pub fn needs_report(&self) -> bool {
-        !self.connections.withheld().is_empty() || self.doubt.open.is_some()
+        let has_joined = self.settings.confirm_grants && self.role.pace.needs_report();
+        self.role.is_master && (has_joined || !self.connections.withheld().is_empty())
     }
 
     /// Sends the replies whose changes a replica has. `sent` includes all changes so far.
-    pub(super) fn report(&mut self, now: Now, sent: u64, replicas: &[(u64, u64)]) {
+    pub(super) fn report(&mut self, now: Now, sent: u64, replicas: &[u64]) {
         self.connections.note_offset(sent);
-        for &(replica, offset) in replicas {
-            if self.doubt.confirm(replica, offset) {
-                self.queues.mark_all_ready();
-            }
-        }
-        let confirmed = replicas.iter().map(|it| it.1).max();
-        let may_answer = |it: &&Withheld| {
-            let is_extension = it.refusal != Unconfirmed::Grant;
-            let known = if is_extension { self.told_until(&it.holds) } else { BootTime::default() };
-            self.doubt.may_answer(now.boot, it.applied, known)
-        };
+        self.role.pace.report(sent, replicas);
+        let is_sure = self.role.recovery.knows_all(now.boot);
+        let confirmed = replicas.iter().copied().max().filter(|_| is_sure);
         let known = self.connections.withheld().values().take_while(|it| it.offset <= confirmed);
-        let ready: Vec<_> = known.filter(may_answer).collect();
-        for (hold, until) in ready.iter().flat_map(|it| it.holds.iter().map(|h| (*h, it.until))) {
-            if self.hold(hold.0, hold.1).is_some() {
-                self.told.insert(hold, until);
-            }
+        let in_time = known.filter(|it| now.boot <= it.deadline);
+        for (client, reply) in Vec::from_iter(in_time.map(|it| (it.client, it.reply.clone()))) {
+            self.reply(client, reply);
         }
-        let ready: Vec<_> = ready.iter().map(|it| (it.client, it.reply.clone())).collect();
-        ready.into_iter().for_each(|(client, reply)| self.reply(client, reply));
     }
 
-    /// Returns the oldest withheld reply's connection, and the time at which it is refused.
-    pub(super) fn next_unconfirmed(&self) -> Option<(ClientId, BootTime)> {
-        let first = self.connections.withheld().values().next()?;
-        Some((first.client, first.applied.after(MAX_CONFIRMATION)))
+    /// Refuses the oldest withheld replies, as long as their deadlines match `is_over`.
+    pub(super) fn refuse_withheld(&mut self, is_over: impl Fn(BootTime) -> bool) {
+        while let Some(it) =
+            self.connections.withheld().values().next().filter(|it| is_over(it.deadline))
+        {
+            self.unconfirmed += 1;
+            self.give_up(it.client);
+        }
     }
 
     /// Ends a wait without success, and says what holds for the owner.

@@ -6,7 +6,6 @@ use crate::formats::{position::Position, record::Record};
 use crate::locks::hold::{ClientId, Stage};
 use crate::locks::{table::KeyRef, token::StoredTokens};
 use crate::output::{Refusal, Reply, Unavailable};
-use crate::settings::Settings;
 use crate::time::{BootTime, Now};
 
 impl Engine {
@@ -16,20 +15,22 @@ impl Engine {
         self.role.last_turn = Some(now);
         self.role.stall = None;
         self.queues.begin_copies(now.boot);
+        self.doubt(now);
     }
 
-    pub(super) fn promote(&mut self, now: Now, doubt_until: Option<BootTime>) {
+    pub(super) fn promote(&mut self, now: Now, old_master_until: Option<BootTime>) {
         let jump = if self.settings.is_cluster { JUMP_IN_CLUSTER } else { JUMP_AT_PROMOTION };
         self.tokens.set_generation(self.tokens.generation() + 1);
         self.tokens.jump(now.wall, jump);
         self.role.is_master = true;
-        self.role.doubt_until = doubt_until;
-        if doubt_until.is_some() {
+        self.role.old_master_until = old_master_until;
+        if old_master_until.is_some() {
             // The old master may have seen a client's connection close, and may have granted the
             // client's lock to another owner.
             self.locks.set_closed(ClientId::ELSEWHERE, true);
         }
         self.queues.begin_copies(now.boot);
+        self.doubt(now);
     }
 
     /// Turns the server into a replica. Closed connections no longer end holds, because only a
@@ -40,28 +41,20 @@ impl Engine {
         // master.
         self.tokens.set_generation(self.tokens.generation() + 1);
         self.role.quarantine_until = None;
-        self.role.doubt_until = None;
+        self.role.old_master_until = None;
         self.locks.disown_sessions();
         self.queues.become_copies();
         for client in self.connections.states().keys().copied().collect::<Vec<_>>() {
             self.reply(client, Reply::Refused(Refusal::Unavailable(Unavailable::Demoted)));
         }
-        (self.connections.undelivered, self.cancelled, self.told) = Default::default();
-    }
-
-    /// Changes the settings. Switching `redislock.confirm-grants` on or off ends a doubt.
-    pub(super) fn configure(&mut self, settings: Settings) {
-        if self.settings.confirm_grants != settings.confirm_grants {
-            (self.doubt, self.told) = Default::default();
-            self.queues.mark_all_ready();
-        }
-        self.settings = settings;
+        self.role.recovery.demote();
+        (self.connections.undelivered, self.cancelled, self.role.pace) = Default::default();
     }
 
     pub(super) fn set_quarantine(&mut self, until: Option<BootTime>) {
         self.role.quarantine_until = until;
         if until.is_none() {
-            self.role.doubt_until = None;
+            self.role.old_master_until = None;
             self.locks.set_closed(ClientId::ELSEWHERE, false);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::state::Engine;
 use crate::event::Event;
-use crate::output::{Effect, Output, Reply};
+use crate::output::{Output, Reply};
 use crate::time::Now;
 
 impl Engine {
@@ -13,11 +13,6 @@ impl Engine {
         let before = cfg!(debug_assertions).then(|| self.own_holds(now, &event));
         let reply = self.apply(now, &event);
         before.into_iter().for_each(|before| self.audit(now, &event, &reply, before));
-        for effect in self.out.effects.iter().take_while(|_| self.settings.confirm_grants) {
-            if let Effect::Ended { lock, token, .. } = effect {
-                self.told.remove(&(*lock, *token));
-            }
-        }
         let has_new_work = std::mem::take(&mut self.queues.has_new_work) || self.has_leftovers();
         Output { reply, effects: std::mem::take(&mut self.out.effects), has_new_work }
     }
@@ -38,24 +33,17 @@ impl Engine {
             Event::Reclaim(max) => self.locks.reclaim(max, &mut self.out),
             Event::Turn => self.role.turn(now),
             Event::Report { offset, replicas } => self.report(now, offset, replicas),
-            Event::Joined { offset, witness } => {
-                self.doubt.join(now.boot, self.settings.max_ttl, offset, witness);
-            }
-            Event::Replicas(count) => {
-                self.replicas = count;
-                self.queues.mark_all_ready();
-            }
-            Event::SnapshotLoads => self.doubt.load(now.boot, self.settings.max_ttl),
+            Event::Recover(event) => self.recover(now, event),
             Event::Unlinked(lock) => self.unlink(now, lock),
             Event::Flushed(db) => self.flush(db),
             Event::Swapped(a, b) => self.swap(a, b),
             Event::KeyUnavailable { db, key, reason } => self.send_away(db, key, reason),
             Event::Started => self.start(now),
-            Event::Promoted { doubt_until } => self.promote(now, doubt_until),
-            Event::Doubt(until) => self.role.doubt_until = Some(until),
+            Event::Promoted { old_master_until } => self.promote(now, old_master_until),
+            Event::OldMaster(until) => self.role.old_master_until = Some(until),
             Event::Demoted => self.demote(),
             Event::Quarantine(until) => self.set_quarantine(until),
-            Event::Configure(settings) => self.configure(settings),
+            Event::Configure(settings) => self.settings = settings,
             Event::ApplyGrant(at, record) => self.apply_grant(at, record),
             Event::ApplyEnd(at, token) => self.locks.apply_end(at, token, &mut self.out),
             Event::ApplyQueue(record) => return self.apply_queue(now, record),

@@ -92,10 +92,7 @@ impl Engine {
     }
 
     pub(super) fn time_out(&mut self, now: Now, max: usize, is_paused: bool) {
-        while let Some((client, _)) = self.next_unconfirmed().filter(|it| it.1 <= now.boot) {
-            self.unconfirmed += 1;
-            self.give_up(client);
-        }
+        self.refuse_withheld(|deadline| deadline <= now.boot);
         for _ in 0..max {
             let Some(id) = self.queues.take_due(now.boot) else { break };
             let reply = self.timeout_reply(now, id);
@@ -143,15 +140,16 @@ impl Engine {
             let is_free = |lock: &Lock| lock.admits_at(now.boot, waiter.spec.terms.mode);
             waiter.queues.iter().filter_map(lock).all(is_free)
         });
-        match self.quarantine_left(now) {
-            Some(left) if is_free => Reply::Refused(Refusal::Quarantine(left)),
+        match self.quarantine(now) {
+            Some(it) if is_free => Reply::Refused(Refusal::Quarantine(it)),
             _ => Reply::TimedOut { was_free: is_free && self.queues.is_first(id) },
         }
     }
 
     /// Returns the next time at which the caller must send [`crate::Event::TimeOut`].
     pub fn next_wait_timer(&self) -> Option<BootTime> {
-        let times = [self.queues.next_timeout(), self.next_unconfirmed().map(|it| it.1)];
+        let withheld = self.connections.withheld().values().next();
+        let times = [self.queues.next_timeout(), withheld.map(|it| it.deadline)];
         times.into_iter().flatten().min()
     }
 }

@@ -1,5 +1,6 @@
-//! Whether a server may grant locks, and which timestamp its new tokens contain.
+//! The role of a server, its stalls, and which timestamp its new tokens contain.
 
+use super::{pace::Pace, recovery::Recovery};
 use crate::settings::Settings;
 use crate::time::{BootTime, Millis, Now, WallTime};
 
@@ -21,12 +22,14 @@ const MAX_GAP: Millis = Millis::new(2_000);
 #[derive(Debug, Default)]
 pub(crate) struct Role {
     pub is_master: bool,
-    /// The server grants no locks before this time.
+    /// With `redislock.quarantine`, the server grants no locks before this time.
     pub quarantine_until: Option<BootTime>,
     /// The latest time at which the old master might still grant locks. The new master does not
     /// extend a lease if the old master might grant the lock to another owner when the lease
     /// expires.
-    pub doubt_until: Option<BootTime>,
+    pub old_master_until: Option<BootTime>,
+    pub recovery: Recovery,
+    pub pace: Pace,
     pub last_turn: Option<Now>,
     pub stall: Option<Stall>,
 }
@@ -77,11 +80,6 @@ impl Role {
     pub fn stall_until(&self, now: Now, settings: &Settings) -> Option<BootTime> {
         let stall = self.stall(now).filter(|_| settings.quarantine);
         stall.map(|it| it.end.after(MAX_GAP))
-    }
-
-    pub fn quarantine_left(&self, now: Now, settings: &Settings) -> Option<Millis> {
-        let until = self.stall_until(now, settings).max(self.quarantine_until);
-        until.filter(|until| now.boot < *until).map(|until| now.boot.until(until))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The format of wait queue positions in RDB and AOF files and in the replication stream.
 
 use crate::containers::bytes::Bytes;
-use crate::formats::record::{MAX_OWNER, as_bytes};
+use crate::formats::record::{MAX_OWNER, Raw};
 use crate::locks::hold::{HoldSpec, Mode, Terms};
 use crate::locks::table::{KeyRef, Keys, distinct};
 use crate::locks::token::Token;
@@ -28,11 +28,6 @@ pub(crate) struct Request<'a> {
     pub has_queued: bool,
     pub notify: Option<&'a [u8]>,
 }
-
-/// A byte string that is deserialized without being copied.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-struct Raw<'a>(#[serde(borrow, serialize_with = "as_bytes")] &'a [u8]);
 
 /// The fields that every record has. Fields of later releases follow them, as in
 /// [`Record`](crate::Record).

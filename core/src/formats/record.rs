@@ -39,7 +39,12 @@ pub(crate) fn next_field<'a, T: Deserialize<'a> + Default>(rest: &mut &'a [u8]) 
     Some(field)
 }
 
-pub(crate) fn as_bytes<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {
+/// A byte string that is deserialized without being copied.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Raw<'a>(#[serde(borrow, serialize_with = "as_bytes")] pub &'a [u8]);
+
+fn as_bytes<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
 
@@ -62,7 +67,7 @@ impl Record {
         let fields = Fields {
             owner: &hold.owner,
             token: hold.token.get(),
-            left_ms: now.until(hold.until).get(),
+            left_ms: now.until(hold.until).min(Millis::MAX).get(),
             cooldown_ms: hold.terms().cooldown.get(),
             mode: hold.mode().holders(),
             is_cooling: hold.stage() == Stage::Cooling,

@@ -27,7 +27,7 @@ impl ClientId {
 }
 
 /// The maximum number of simultaneous holders that a hold allows, including its own owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mode(u16);
 
 impl Mode {
@@ -79,7 +79,7 @@ pub(crate) struct Lease {
 }
 
 /// The stage of a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
     /// The owner holds the lock.
     Live,
@@ -91,7 +91,7 @@ pub enum Stage {
 pub type Owner = ShortBytes<38>;
 
 /// One owner's right to a lock.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hold {
     /// The owner.
     pub owner: Owner,
@@ -105,7 +105,7 @@ pub struct Hold {
 
 /// The options of a hold. To save memory, a hold stores its terms only if they differ from
 /// [`Terms::USUAL`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// If given, the hold ends when this connection closes.
     pub session: Option<ClientId>,
@@ -130,7 +130,8 @@ impl Default for Terms {
 }
 
 impl Hold {
-    pub(crate) fn new(owner: &[u8], token: Token, until: BootTime, terms: Terms) -> Self {
+    /// Returns a hold that lasts until the given time.
+    pub fn new(owner: &[u8], token: Token, until: BootTime, terms: Terms) -> Self {
         let mut hold = Self { owner: Owner::default(), token, until, terms: None };
         hold.owner.set(owner);
         hold.set_terms(terms);

@@ -60,6 +60,12 @@ impl Locks {
         at.lock.and_then(|id| self.get(id)).map_or(&[], |lock| &lock.holds)
     }
 
+    /// Returns the database and the key of each hold that has not been flushed, and the hold.
+    pub fn all_holds(&self) -> impl Iterator<Item = (u32, &[u8], &Hold)> {
+        let locks = self.table.iter().filter_map(|(_, lock)| Some((self.db_of(lock)?, lock)));
+        locks.flat_map(|(db, lock)| lock.holds.iter().map(move |hold| (db, &*lock.key, hold)))
+    }
+
     /// Returns whether the lock of a key has room for one more hold in this mode.
     pub fn admits(&self, at: &KeyRef<'_>, mode: Mode) -> bool {
         super::hold::admits(self.holds(at).iter(), mode)
@@ -112,7 +118,7 @@ impl Locks {
     }
 
     /// Applies `change` to a hold. Returns the new token of the hold, and the old one.
-    pub(super) fn edit(
+    fn edit(
         &mut self,
         id: LockId,
         index: usize,
@@ -139,6 +145,12 @@ impl Locks {
         let Some(lock) = at.lock else { return };
         let Some((token, before)) = self.edit(lock, index, change) else { return };
         out.emit(at, Effect::Extended { lock, token, is_raised: token != before });
+    }
+
+    /// Replaces a hold without an effect. Returns its lock if the hold has changed.
+    pub fn replace(&mut self, at: &KeyRef<'_>, index: usize, hold: Hold) -> Option<LockId> {
+        let id = at.lock.filter(|_| self.holds(at)[index] != hold)?;
+        self.edit(id, index, |it| *it = hold).map(|_| id)
     }
 
     /// Takes back a grant that the owner has not heard of. `before` is what the owner had without it.

@@ -124,6 +124,12 @@ impl Tokens {
         self.largest = self.largest.max(token.get());
     }
 
+    /// Makes all new tokens larger than the largest token of another data set.
+    pub fn pass(&mut self, token: u64) {
+        self.largest = self.largest.max(token.min(Token::MAX));
+        self.floor = self.floor.max(token.min(Token::MAX) / GENERATIONS);
+    }
+
     /// Returns the largest token that LOCK.EXTEND can set at the time `clock`.
     pub fn max_raise(clock: WallTime) -> Token {
         let number = (steps(clock) + MAX_RAISE.get() * STEPS_PER_MS) * GENERATIONS;

@@ -30,10 +30,8 @@ pub(crate) struct Withheld {
     /// What the client hears instead, if no replica confirms the change.
     pub refusal: Unconfirmed,
     pub holds: HoldIds,
-    /// The time at which the engine applied the change.
-    pub applied: BootTime,
-    /// The end of the new lease.
-    pub until: BootTime,
+    /// The time at which the request is refused.
+    pub deadline: BootTime,
     /// The replication offset that includes the change, or `None` until the next report.
     pub offset: Option<u64>,
 }

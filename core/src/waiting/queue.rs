@@ -414,8 +414,12 @@ impl Queues {
         self.has_new_work |= self.ready.insert(queue);
     }
 
-    pub fn mark_all_ready(&mut self) {
-        self.mark_ready_where(|_| true);
+    /// Records that the lock of a key has changed outside of a command.
+    pub fn note_change(&mut self, at: &KeyRef<'_>) {
+        if let Some(queue) = self.find(at.db, at.key) {
+            self.set_lock(queue, at.lock);
+            self.mark_ready(queue);
+        }
     }
 
     /// Clears the lock handle in each wait queue of one database, or of all databases.
@@ -547,7 +551,7 @@ impl Queues {
                 self.timeouts.ring_by(id, until);
             }
         }
-        self.mark_all_ready();
+        self.mark_ready_where(|_| true);
         // Do not tell replicas that an owner has left a wait queue if the owner has joined the
         // queue again.
         let has_left = |record: &Bytes| {

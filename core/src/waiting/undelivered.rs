@@ -4,7 +4,7 @@
 //! the grant back, in the next command on the key or in the background.
 
 use crate::locks::hold::{ClientId, Lease};
-use crate::locks::table::LockId;
+use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::Token;
 use smallvec::SmallVec;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -12,6 +12,11 @@ use std::collections::btree_map::{BTreeMap, Entry};
 pub(crate) type HoldId = (LockId, Token);
 /// The holds of one request.
 pub(crate) type HoldIds = SmallVec<[HoldId; 1]>;
+
+/// Returns the holds of a grant.
+pub(crate) fn hold_ids(keys: &[KeyRef<'_>], token: Token) -> HoldIds {
+    keys.iter().filter_map(|at| Some((at.lock?, token))).collect()
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Undelivered {

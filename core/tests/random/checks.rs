@@ -11,7 +11,7 @@ impl World {
     pub fn check(&mut self) {
         self.prepare(&[]);
         self.master.engine.check_invariants();
-        assert_eq!(self.master.engine.quarantine_left(self.now), self.quarantine_left());
+        assert_eq!(self.master.engine.quarantine(self.now), self.naive.quarantine);
         for key in (0..2).flat_map(|db| KEYS.map(|key| (db, Bytes::from(key)))) {
             self.check_key(&key);
         }

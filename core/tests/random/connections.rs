@@ -57,7 +57,7 @@ impl World {
             1 => Some(self.received.saturating_sub(self.random.u64(0..30))),
             _ => Some(self.received),
         };
-        let replicas = Vec::from_iter(confirmed.map(|offset| (1, offset)));
+        let replicas = Vec::from_iter(confirmed);
         let event = Event::Report { offset: self.steps - 1, replicas: &replicas };
         let (_, effects) = self.master.step(self.now, event);
         self.log(&(event, &effects));

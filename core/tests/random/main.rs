@@ -12,8 +12,8 @@ mod servers;
 mod support;
 
 use redis_lock_core::{
-    BootTime, ClientId, Effect, Event, Hold, Millis, Now, Reply, Settings, Token, Unavailable,
-    WallTime,
+    BootTime, Cause, ClientId, Effect, Event, Hold, Millis, Now, Reply, Settings, Token,
+    Unavailable, WallTime,
 };
 use std::collections::BTreeMap;
 use support::naive::{self, Naive};
@@ -178,7 +178,9 @@ impl World {
     fn act(&mut self) {
         self.pass_time();
         match self.random.u32(0..1_200) {
-            1_000..1_160 => self.report(),
+            1_000..1_120 => self.report(),
+            1_120..1_155 => self.ask_replica(),
+            1_155..1_160 => self.replica_comes_online(),
             1_160..1_170 => self.end_wait(),
             1_170..1_175 => self.master.is_paused = true,
             1_175.. => self.master.is_paused = false,
@@ -214,7 +216,7 @@ impl World {
                 let next = next.into_iter().flatten().map(BootTime::as_ns);
                 next.map(|next| next.saturating_sub(self.now.boot.as_ns())).max().unwrap_or(0)
             }
-            950..970 => self.quarantine_left().map_or(0, |left| left.get() * 1_000_000),
+            950..970 => self.naive.quarantine.map_or(0, |it| it.left.get() * 1_000_000),
             970..997 => self.random.u64(0..50_000_000),
             _ => self.random.u64(0..4_000_000_000),
         };
@@ -261,8 +263,14 @@ impl World {
     /// engine.
     fn prepare(&mut self, effects: &[Seen]) {
         self.naive.now = self.now.boot;
-        self.naive.quarantine = self.quarantine_left();
         self.naive.stall_until = self.stall_until();
+        let naive = &mut self.naive;
+        let cause = if naive.old_master_until.is_some() { Cause::Promotion } else { Cause::Start };
+        let timed = naive
+            .lasting(cause, self.quarantine_until)
+            .max(naive.lasting(Cause::Stall, naive.stall_until));
+        naive.quarantine = timed.max(naive.lasting(Cause::Doubt, Some(naive.doubt.1)));
+        naive.quarantine_of_tries = timed.max(naive.long_doubt());
         self.naive.settings = self.settings;
         self.naive.finds_deadlocks = self.settings.deadlock_check && !self.has_swapped;
         self.naive.settle();
@@ -281,11 +289,6 @@ impl World {
     fn stall_until(&self) -> Option<BootTime> {
         let end = self.master.stall_end(self.now.boot).filter(|_| self.settings.quarantine);
         end.map(|end| end.after(Millis::new(2_000)))
-    }
-
-    fn quarantine_left(&self) -> Option<Millis> {
-        let until = self.stall_until().max(self.quarantine_until)?;
-        (self.now.boot < until).then(|| self.now.boot.until(until))
     }
 
     /// Compares the engine's replies to waiting connections with the expected replies.

@@ -4,27 +4,59 @@ use crate::World;
 use crate::support::naive::{self, Naive};
 use crate::support::server::{Command, Server};
 use redis_lock_core::{
-    AsyncLoad, BootTime, Bytes, ClientId, Event, Millis, Refusal, Reply, Settings, Stage, Token,
-    Unavailable,
+    AsyncLoad, BootTime, Bytes, ClientId, Effect, Event, Message, Millis, Recover, Recovery,
+    Refusal, Reply, Settings, Stage, Token, Unavailable, longest_lease,
 };
 
 impl World {
     pub fn set_quarantine(&mut self) {
         let until = self.sometimes(2, Self::time).map(|time| self.now.boot.after(time));
-        self.quarantine(until.map(|until| until.max(self.naive.doubt_until.unwrap_or_default())));
+        self.quarantine(
+            until.map(|until| until.max(self.naive.old_master_until.unwrap_or_default())),
+        );
     }
 
     fn quarantine(&mut self, until: Option<BootTime>) {
         self.quarantine_until = until;
         if until.is_none() {
-            self.naive.doubt_until = None;
+            self.naive.old_master_until = None;
             self.naive.closed.retain(|it| *it != ClientId::ELSEWHERE);
         }
         self.log(&("quarantine", until));
         let _ = self.master.step(self.now, Event::Quarantine(until));
     }
 
+    pub fn replica_comes_online(&mut self) {
+        self.log(&"a replica comes online");
+        let _ = self.master.step(self.now, Event::Recover(Recover::ReplicaOnline));
+        self.begin_doubt();
+    }
+
+    fn begin_doubt(&mut self) {
+        if self.settings.confirm_grants {
+            let (since, until) = self.naive.doubt;
+            let since = if self.now.boot < until { since } else { self.now.boot };
+            self.naive.doubt = (since, self.now.boot.after(longest_lease(self.settings.max_ttl)));
+        }
+    }
+
+    /// Lets the master ask a replica that has neither notes nor a gap, which ends a doubt.
+    /// `tests/failover` covers all other answers.
+    pub fn ask_replica(&mut self) {
+        let question = Event::Recover(Recover::Talk(self.steps.into()));
+        for (_, effect) in self.master.step(self.now, question).1 {
+            let Effect::Message(bytes) = effect else { panic!("{effect:?} is no message") };
+            let message = Message::decode(&bytes).expect("it is a message");
+            self.log(&message);
+            if let Some(answer) = Recovery::new(1).receive(self.now.boot, &message) {
+                let _ = self.master.step(self.now, Event::Recover(Recover::Answer(&answer)));
+                self.naive.doubt.1 = BootTime::default();
+            }
+        }
+    }
+
     pub fn configure(&mut self) {
+        let confirmed = self.settings.confirm_grants;
         self.settings = Settings {
             max_waiters: self.random.usize(0..10),
             max_connections: self.random.usize(5..15),
@@ -34,8 +66,13 @@ impl World {
             quarantine: self.random.bool(),
             confirm_grants: self.random.bool(),
             is_cluster: self.random.bool(),
+            max_ttl: Millis::new(10_000),
             ..Settings::default()
         };
+        if confirmed != self.settings.confirm_grants {
+            let _ = self.master.step(self.now, Event::Recover(Recover::Reset(self.steps)));
+            self.naive.doubt = Default::default();
+        }
         let _ = self.master.step(self.now, Event::Configure(self.settings));
     }
 
@@ -58,8 +95,8 @@ impl World {
         if self.master.engine.has_departures() {
             return;
         }
-        let doubt_until = self.sometimes(2, Self::time).map(|time| self.now.boot.after(time));
-        self.log(&("failover", doubt_until));
+        let old_master_until = self.sometimes(2, Self::time).map(|time| self.now.boot.after(time));
+        self.log(&("failover", old_master_until));
         // Some servers end all waits before they report their new role.
         if self.random.bool() {
             (0..self.clients.len()).for_each(|index| self.end_wait_of(index));
@@ -78,11 +115,11 @@ impl World {
         std::mem::swap(&mut self.master, &mut self.replica);
         self.forget_lost_tokens(if self.settings.is_cluster { 2_000 } else { 15_000 });
         let _ = self.master.step(self.now, Event::Configure(self.settings));
-        let _ = self.master.step(self.now, Event::Promoted { doubt_until });
+        let _ = self.master.step(self.now, Event::Promoted { old_master_until });
         let copies = std::mem::take(&mut self.copies);
-        self.adopt(doubt_until, copies);
-        if doubt_until.is_some() {
-            self.quarantine(doubt_until);
+        self.adopt(old_master_until, copies);
+        if old_master_until.is_some() {
+            self.quarantine(old_master_until);
         }
         self.load_replica();
     }
@@ -133,17 +170,18 @@ impl World {
 
     /// Rebuilds the reference model from the locks of the current master and from the given
     /// waiters.
-    fn adopt(&mut self, doubt_until: Option<BootTime>, waiters: Vec<naive::Waiter>) {
+    fn adopt(&mut self, old_master_until: Option<BootTime>, waiters: Vec<naive::Waiter>) {
         self.master.sent.clear();
         self.new_clients();
         self.quarantine_until = None;
         self.has_swapped = true;
         let (largest, last_waiter) =
             (std::mem::take(&mut self.naive.largest), self.naive.last_waiter);
-        self.naive = Naive { doubt_until, largest, last_waiter, ..Naive::default() };
+        self.naive = Naive { old_master_until, largest, last_waiter, ..Naive::default() };
+        self.begin_doubt();
         let now = self.now.boot;
         self.naive.waiters = waiters.into_iter().map(|waiter| waiter.restored(now)).collect();
-        self.naive.closed.extend(doubt_until.map(|_| ClientId::ELSEWHERE));
+        self.naive.closed.extend(old_master_until.map(|_| ClientId::ELSEWHERE));
         for (key, id) in &self.master.keys {
             let holds = self.master.engine.lock(*id).map(|lock| lock.holds.iter());
             self.naive.holds.extend(holds.into_iter().flatten().map(|hold| naive::Hold {

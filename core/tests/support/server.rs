@@ -146,6 +146,7 @@ impl Server {
         match effect {
             Effect::Granted { lock, token, .. }
             | Effect::Extended { lock, token, .. }
+            | Effect::Merged { lock, token }
             | Effect::Cooling { lock, token, .. } => {
                 // An event can grant or extend a hold, and then end the same hold.
                 let hold = self.engine.hold(*lock, *token)?;
@@ -176,7 +177,7 @@ impl Server {
     /// Grants free locks to the next waiter of one wait queue. Returns `None` if no waiter can be
     /// granted a lock.
     pub fn grant_next(&mut self, now: Now) -> Option<Vec<Seen>> {
-        if self.engine.quarantine_left(now).is_some() {
+        if self.engine.quarantine(now).is_some() {
             return None;
         }
         let queue = self.engine.ready_queues(0).next()?;

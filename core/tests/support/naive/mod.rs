@@ -10,8 +10,8 @@ pub use replies::{Delivery, Withheld};
 
 use super::server::Key;
 use redis_lock_core::{
-    Acquire, BootTime, Bytes, ClientId, HoldSpec, Millis, Mode, Refusal, Reply, Settings, Token,
-    Unavailable, Unconfirmed, Wait,
+    Acquire, BootTime, Bytes, Cause, ClientId, HoldSpec, Millis, Mode, Quarantine, Refusal, Reply,
+    Settings, Token, Unavailable, Unconfirmed, Wait,
 };
 use std::collections::BTreeMap;
 
@@ -76,14 +76,17 @@ pub struct Naive {
     pub settings: Settings,
     /// Whether the engine must detect all simple deadlocks (see `is_simple_deadlock`).
     pub finds_deadlocks: bool,
-    /// The remaining time of the quarantine.
-    pub quarantine: Option<Millis>,
+    /// The quarantine for owners that can wait, and for those that cannot.
+    pub quarantine: Option<Quarantine>,
+    pub quarantine_of_tries: Option<Quarantine>,
+    /// The time at which the server began to be in doubt, and the end of the doubt.
+    pub doubt: (BootTime, BootTime),
     /// The time until which the server refuses to extend leases after a stall.
     pub stall_until: Option<BootTime>,
     /// The time until which an old master may still grant locks after a failover. The new master
     /// does not extend a lease if the old master might grant the lock to another owner when the
     /// lease expires.
-    pub doubt_until: Option<BootTime>,
+    pub old_master_until: Option<BootTime>,
     /// The closed connections whose holds the server has yet to end.
     pub closed: Vec<ClientId>,
     /// The connection of the current request, if a positive reply must wait for a replica.
@@ -249,10 +252,11 @@ impl Naive {
             return self.join(waiter, spec, wait);
         }
         let is_free = keys.iter().all(|key| self.admits(key, spec.terms.mode));
-        if let (Some(left), true, Wait::No) = (self.quarantine, is_free, wait) {
+        let quarantine = if wait == Wait::No { self.quarantine_of_tries } else { self.quarantine };
+        if let (Some(left), true, Wait::No) = (quarantine, is_free, wait) {
             return Reply::Refused(Refusal::Quarantine(left));
         }
-        if is_free && self.quarantine.is_none() && !keys.iter().any(|key| self.has_waiters(key)) {
+        if is_free && quarantine.is_none() && !keys.iter().any(|key| self.has_waiters(key)) {
             let receivers = Vec::from_iter(self.confirms);
             let reply = self.grant(keys, owner, spec, raise, (&receivers, BootTime::default()));
             return self.withhold(self.confirms, reply, Unconfirmed::Grant);
@@ -331,7 +335,7 @@ impl Naive {
             if hold.token != first {
                 return Reply::Refused(Refusal::SomeKeys);
             }
-            if let Some(refusal) = self.doubt(hold) {
+            if let Some(refusal) = self.refuse_renewal(hold) {
                 return refusal;
             }
         }
@@ -357,10 +361,23 @@ impl Naive {
         *largest = token.max(*largest);
     }
 
-    fn doubt(&self, hold: &Hold) -> Option<Reply> {
-        let until = self.doubt_until.filter(|until| hold.until <= *until);
-        let until = until.max(self.stall_until).filter(|until| self.now < *until)?;
-        Some(Reply::Refused(Refusal::Quarantine(self.now.until(until))))
+    /// Returns a quarantine that lasts until the given time.
+    pub fn lasting(&self, cause: Cause, until: Option<BootTime>) -> Option<Quarantine> {
+        until.filter(|it| self.now < *it).map(|it| Quarantine { left: self.now.until(it), cause })
+    }
+
+    /// Returns the doubt, if it has lasted for a second.
+    pub fn long_doubt(&self) -> Option<Quarantine> {
+        let is_long = self.doubt.0.after(Millis::new(1_000)) <= self.now;
+        self.lasting(Cause::Doubt, is_long.then_some(self.doubt.1))
+    }
+
+    fn refuse_renewal(&self, hold: &Hold) -> Option<Reply> {
+        let old_master = self.old_master_until.filter(|until| hold.until <= *until);
+        let timed = self
+            .lasting(Cause::Promotion, old_master)
+            .max(self.lasting(Cause::Stall, self.stall_until));
+        timed.max(self.long_doubt()).map(|it| Reply::Refused(Refusal::Quarantine(it)))
     }
 
     pub fn release(
@@ -421,7 +438,7 @@ impl Naive {
             if token.is_some_and(|token| token != self.holds[hold].token) {
                 return Reply::No;
             }
-            if let Some(refusal) = self.doubt(&self.holds[hold]) {
+            if let Some(refusal) = self.refuse_renewal(&self.holds[hold]) {
                 return refusal;
             }
             held.push(hold);
@@ -443,7 +460,7 @@ impl Naive {
         self.clean_up(Some(keys));
         let reply = match self.live(key, owner) {
             None => Reply::Nil,
-            Some(hold) => match self.doubt(&self.holds[hold]) {
+            Some(hold) => match self.refuse_renewal(&self.holds[hold]) {
                 Some(refusal) => refusal,
                 None if self.holds[hold].mode != Mode::EXCLUSIVE => {
                     Reply::Refused(Refusal::RaiseShared)

@@ -76,6 +76,7 @@ impl Naive {
     /// Answers the requests whose changes a replica has confirmed in time.
     pub fn report(&mut self, offset: u64, confirmed: Option<u64>) {
         self.withheld.iter_mut().for_each(|it| it.offset = it.offset.or(Some(offset)));
+        let confirmed = confirmed.filter(|_| self.doubt.1 <= self.now);
         let is_ready = |it: &mut Withheld| it.offset <= confirmed && self.now <= it.deadline;
         for it in self.withheld.extract_if(.., is_ready).collect::<Vec<_>>() {
             if it.reply == Reply::Yes {

@@ -1,0 +1,44 @@
+//! Rule 4: what a note means for the holds that a master has on the same key.
+
+use crate::locks::hold::{Hold, Stage, Terms, admits};
+
+/// The owner of a key for which two masters have granted holds that exclude each other.
+pub const CONTESTED: &[u8] = b"redislock:contested";
+
+/// How a master changes a lock because of a note.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Merge {
+    /// The master has the noted hold at this index, and replaces it. The owner may have heard of it
+    /// from another master, so neither a time-out nor a closed connection may end it.
+    Same(usize, Hold),
+    /// The lock has room, so the master adds this cooling hold.
+    Beside(Hold),
+    /// This cooling hold replaces all others.
+    Contested(Hold),
+}
+
+impl Merge {
+    /// Returns the change after which the key stays locked for at least as long as the note says.
+    pub fn of(holds: &[Hold], note: &Hold) -> Self {
+        let cooling = Terms { stage: Stage::Cooling, ..Terms::USUAL };
+        match holds.iter().position(|it| it.token == note.token) {
+            Some(index) if holds[index].owner == note.owner => {
+                let mut hold = holds[index].clone();
+                let cooldown = hold.terms().cooldown.max(note.terms().cooldown);
+                let is_live = hold.stage() == Stage::Live;
+                hold.until = hold.until.max(if is_live { note.until } else { note.locked_until() });
+                hold.set_terms(Terms { session: None, cooldown, ..*hold.terms() });
+                Self::Same(index, hold)
+            }
+            None if admits(holds.iter(), note.mode()) => {
+                let terms = Terms { mode: note.mode(), ..cooling };
+                Self::Beside(Hold::new(&note.owner, note.token, note.locked_until(), terms))
+            }
+            _ => {
+                let until =
+                    holds.iter().map(Hold::locked_until).fold(note.locked_until(), Ord::max);
+                Self::Contested(Hold::new(CONTESTED, note.token, until, cooling))
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Notes: the holds of data that a server has dropped. They stay encoded, in pages, so that a server
+//! can send them and free them without a pause.
+
+use crate::containers::bytes::Bytes;
+use crate::formats::record::{Raw, Record, RecordBuffer};
+use crate::formats::talk::{MAX_PAGE, MAX_PAGES, Page};
+use crate::locks::hold::Hold;
+use crate::time::{BootTime, Millis};
+
+/// A hold that a server has dropped.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Note {
+    /// The number of the database.
+    pub db: u32,
+    /// The name of the key.
+    pub key: Bytes,
+    /// The hold.
+    pub hold: Hold,
+}
+
+impl Note {
+    /// Returns the notes of a page, or `None` if the page is damaged.
+    pub fn read(page: &Page, now: BootTime) -> Option<Vec<Self>> {
+        let (mut notes, mut rest) = (Vec::new(), &page.bytes[..]);
+        while !rest.is_empty() {
+            let ((db, Raw(key), Raw(record)), more) = postcard::take_from_bytes(rest).ok()?;
+            let mut hold = Record::decode(record, now)?.hold;
+            hold.until = hold.until.before(Millis::new(page.age_ms));
+            notes.push(Self { db, key: key.into(), hold });
+            rest = more;
+        }
+        Some(notes)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Kept {
+    page: Page,
+    /// The time at which the page had its `age_ms`.
+    since: BootTime,
+    /// The time at which the last of its holds ends.
+    until: BootTime,
+}
+
+/// The notes of this server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Notes {
+    pages: Vec<Kept>,
+    /// The largest token of the dropped data, or zero if there was none.
+    pub token: u64,
+}
+
+impl Notes {
+    /// Takes over the pages of a file. Returns `None` if one is damaged.
+    pub fn recall(now: BootTime, token: u64, pages: &[Page]) -> Option<Self> {
+        let keep = |page: &Page| {
+            let until = Note::read(page, now)?.iter().map(|it| it.hold.locked_until()).max()?;
+            Some(Kept { page: page.clone(), since: now, until })
+        };
+        Some(Self { pages: pages.iter().map(keep).collect::<Option<_>>()?, token })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.token == 0 && self.pages.is_empty()
+    }
+
+    pub fn pages(&self) -> u32 {
+        self.pages.len() as u32
+    }
+
+    pub fn page(&self, now: BootTime, number: u32) -> Option<Page> {
+        let Kept { page, since, .. } = self.pages.get(number as usize)?;
+        let age_ms = page.age_ms.saturating_add(now.us_since(*since) / 1_000);
+        Some(Page { age_ms, bytes: page.bytes.clone() })
+    }
+
+    /// Adds notes for `holds`. Returns the time until which holds last that found no room.
+    pub fn add<'a>(
+        &mut self,
+        now: BootTime,
+        holds: impl Iterator<Item = (u32, &'a [u8], &'a Hold)>,
+    ) -> BootTime {
+        self.pages.retain(|it| now < it.until);
+        let (first, mut lost_until) = (self.pages.len(), BootTime::default());
+        let (mut record, mut note) = (RecordBuffer::new(), Vec::new());
+        for (db, key, hold) in holds {
+            let length = Record::encode(hold, 0, now, &mut record);
+            note.clear();
+            note = postcard::to_extend(&(db, Raw(key), Raw(&record[..length])), note)
+                .expect("memory is the only limit");
+            let fits = |it: &Kept| it.page.bytes.len() + note.len() <= MAX_PAGE;
+            let is_new = !self.pages[first..].last().is_some_and(fits);
+            if note.len() > MAX_PAGE || is_new && self.pages.len() == MAX_PAGES {
+                lost_until = lost_until.max(hold.locked_until());
+                continue;
+            }
+            self.pages.extend(is_new.then(|| Kept {
+                page: Page::default(),
+                since: now,
+                until: now,
+            }));
+            if let Some(last) = self.pages.last_mut() {
+                last.page.bytes.extend_from_slice(&note);
+                last.until = last.until.max(hold.locked_until());
+            }
+        }
+        lost_until
+    }
+}

@@ -1,0 +1,74 @@
+//! May this server grant a lock? Only [`Quarantine::of`] answers that.
+
+use super::recovery::MAX_CONFIRMATION;
+use super::role::Role;
+use crate::settings::Settings;
+use crate::time::{BootTime, Millis, Now};
+
+/// A time in which a server grants nothing, because it may not know all locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Quarantine {
+    /// How long it lasts if nothing ends it earlier. [`Millis::MAX`] means that it has no end.
+    pub left: Millis,
+    /// The cause that lasts longest.
+    pub cause: Cause,
+}
+
+/// Why a server is in quarantine. The first three come from `redislock.quarantine`, and the others
+/// from `redislock.confirm-grants`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// The server has started, and may have lost locks.
+    Start,
+    /// The server has been promoted, and the old master may have granted locks.
+    Promotion,
+    /// The event loop has stalled, so a replica may have been promoted.
+    Stall,
+    /// The master has not heard from two servers that have forgotten nothing.
+    Doubt,
+    /// The master is turning notes into holds.
+    Notes,
+    /// The master has more than two replicas.
+    Replicas,
+}
+
+/// What a server is about to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Act {
+    /// Grant a lock to an owner that can wait in its queue.
+    Grant,
+    /// Grant a lock to an owner that does not wait.
+    Try,
+    /// Renew a lease that ends at this time.
+    Renew(BootTime),
+}
+
+impl Quarantine {
+    pub(crate) fn of(role: &Role, settings: &Settings, now: Now, act: Act) -> Option<Self> {
+        let ending = |cause, until: Option<BootTime>| {
+            until.filter(|it| now.boot < *it).map(|it| Self { left: now.boot.until(it), cause })
+        };
+        let timed = match (act, role.old_master_until) {
+            // A holder goes on, unless the old master may grant its lock when the lease expires.
+            (Act::Renew(end), until) => ending(Cause::Promotion, until.filter(|it| end <= *it)),
+            (_, Some(_)) => ending(Cause::Promotion, role.quarantine_until),
+            (_, None) => ending(Cause::Start, role.quarantine_until),
+        };
+        let timed = timed.max(ending(Cause::Stall, role.stall_until(now, settings)));
+        if !settings.confirm_grants || !role.is_master {
+            return timed;
+        }
+        let doubt = ending(Cause::Doubt, Some(role.recovery.doubt_until()));
+        timed.max(if role.pace.has_too_many_replicas() {
+            Some(Self { left: Millis::MAX, cause: Cause::Replicas })
+        } else if role.recovery.has_notes(now.boot) {
+            Some(Self { left: doubt.map_or(MAX_CONFIRMATION, |it| it.left), cause: Cause::Notes })
+        } else {
+            // Most doubts end within milliseconds. So a request that has no queue to wait in is
+            // applied at first, and its reply waits.
+            doubt.filter(|_| {
+                act == Act::Grant || role.pace.since.after(MAX_CONFIRMATION) <= now.boot
+            })
+        })
+    }
+}

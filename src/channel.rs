@@ -1,0 +1,154 @@
+//! The way from a master to its replicas and back. The module API has nothing for the way back.
+//!
+//! A master propagates `LOCK._END key 1 RECOVER message`, which changes nothing on older versions.
+//! A replica answers with MIGRATE, of a key whose name is the answer. A command filter on the master
+//! takes the answer, and turns the RESTORE of MIGRATE into PING. So nothing is stored, nothing
+//! fails, and the user of the replication needs no further permission.
+//!
+//! Messages and answers end with a secret. The filter also sees clients that have not logged in, so
+//! it looks at nothing else until the secret matches.
+
+use crate::data_type;
+use crate::server::api::{Access, Level, OwnedName, log, random};
+use crate::server::filter::Filter;
+use crate::server::global::Global;
+use crate::server::{Context, Name};
+use crate::state;
+use redis_lock_core::{Answer, Event, LockId, Message, Recover};
+
+/// The beginning of the keys of messages and answers. A cluster node looks for every key in the slot
+/// of the running command, so both have the same hash tag.
+const PREFIX: &[u8] = b"{redislock}:";
+const WORD: &[u8] = b"RECOVER";
+
+/// How long a replica waits for each step of MIGRATE. It serves nobody meanwhile.
+const TIMEOUT_MS: &[u8] = b"250";
+/// The TTL of an answer's key. It matters only if the master has restarted or has switched the
+/// setting off, so that no filter takes the answer.
+const TTL_MS: u64 = 2_000;
+
+type Secret = [u8; 16];
+
+struct Channel {
+    /// The filter, while `redislock.confirm-grants` is on.
+    filter: Option<Filter>,
+    /// A replica takes over the secret of its master, so that late answers find a filter too.
+    secret: Secret,
+    /// Whether the latest answer of this replica may not have arrived.
+    has_failed: bool,
+    /// The operator's value of `tls-cluster`, while the module has changed it.
+    tls_cluster: Option<Vec<u8>>,
+}
+
+static CHANNEL: Global<Channel> =
+    Global::new(Channel { filter: None, secret: [0; 16], has_failed: false, tls_cluster: None });
+
+/// Adds the filter, or removes it.
+pub fn set_open(ctx: Context<'_>, is_open: bool) {
+    if let Some(filter) = CHANNEL.with(|channel| channel.filter.take()) {
+        filter.remove(ctx);
+    }
+    let filter = is_open.then(|| Filter::add(ctx, take_answer)).flatten();
+    CHANNEL.with(|channel| (channel.filter, channel.secret) = (filter, random()));
+}
+
+fn secret() -> Secret {
+    CHANNEL.with(|channel| channel.secret)
+}
+
+/// Propagates a message to the replicas. The server must accept writes.
+pub fn send_message(ctx: Context<'_>, message: &[u8]) {
+    // An older replica would log an error for a key of another type.
+    let name = |number: u64| OwnedName::new(&[PREFIX, number.to_string().as_bytes()].concat());
+    let fits =
+        |key: &OwnedName| data_type::lock_under(&ctx.open(key.name(), Access::Write)).is_ok();
+    let Some(key) = (0..).map(name).find(fits) else { return };
+    let [token, word, message] = [b"1", WORD, &[message, &secret()].concat()].map(OwnedName::new);
+    ctx.replicate_to_replicas(c"LOCK._END", &[&key, &token, &word, &message].map(OwnedName::name));
+}
+
+/// Returns whether the arguments of LOCK._END are a message. No hold has the token 1.
+pub fn is_message(args: &[Name<'_>]) -> bool {
+    matches!(args, [_, _, token, word, _] if token.bytes() == b"1" && word.bytes() == WORD)
+}
+
+/// Returns the message in the arguments of LOCK._END, or `None` if a later version has sent it.
+pub fn read_message(args: &[Name<'_>]) -> Option<Message> {
+    let (message, secret) = args.last()?.bytes().split_last_chunk()?;
+    CHANNEL.with(|channel| channel.secret = *secret);
+    Message::decode(message)
+}
+
+/// Sends an answer to the master. A cluster allows this only during a command of the master.
+pub fn send_answer(ctx: Context<'_>, answer: &[u8]) {
+    let result =
+        with_tls_of_replication(ctx, || migrate(ctx, &[PREFIX, answer, &secret()].concat()));
+    let had_failed = CHANNEL.with(|it| std::mem::replace(&mut it.has_failed, result.is_err()));
+    if let (Err(error), false) = (result, had_failed) {
+        log(Level::Warning, &format!("the master may not have received an answer: {error}"));
+    }
+}
+
+fn migrate(ctx: Context<'_>, key: &[u8]) -> Result<(), String> {
+    let field = |name| ctx.server_info(c"replication", name).unwrap_or_default();
+    let setting = |name| ctx.config_bytes(name).filter(|value| !value.is_empty());
+    let (host, port) = (field(c"master_host"), field(c"master_port"));
+    // A new connection of MIGRATE has the database -1, so it sends no SELECT for that number.
+    let mut words = vec![host.as_bytes(), port.as_bytes(), key, b"-1", TIMEOUT_MS, b"COPY"];
+    let (user, password) = (setting(c"masteruser"), setting(c"masterauth"));
+    match (&user, &password) {
+        (Some(user), Some(password)) => words.extend([&b"AUTH2"[..], user, password]),
+        (None, Some(password)) => words.extend([&b"AUTH"[..], password]),
+        (_, None) => {}
+    }
+    let name = OwnedName::new(key);
+    let key = ctx.open(name.name(), Access::Write);
+    data_type::store(&key, LockId::DEAD);
+    key.expire_in(TTL_MS);
+    let result = ctx.run(c"MIGRATE", &words);
+    key.delete();
+    result
+}
+
+/// MIGRATE uses TLS if `tls-cluster` says so, but the master's port is that of `tls-replication`.
+fn with_tls_of_replication(
+    ctx: Context<'_>,
+    send: impl FnOnce() -> Result<(), String>,
+) -> Result<(), String> {
+    let settings = ctx.config_bytes(c"tls-replication").zip(ctx.config_bytes(c"tls-cluster"));
+    if let Some((needed, before)) = settings.filter(|(needed, before)| needed != before) {
+        ctx.run(c"CONFIG", &[b"SET", b"tls-cluster", &needed])?;
+        CHANNEL.with(|channel| channel.tls_cluster = Some(before));
+    }
+    let result = send();
+    restore_tls(ctx).and(result)
+}
+
+/// Gives `tls-cluster` its old value. This fails while the files of the certificates are unreadable,
+/// so the caller repeats it.
+pub fn restore_tls(ctx: Context<'_>) -> Result<(), String> {
+    if let Some(before) = CHANNEL.with(|channel| channel.tls_cluster.clone()) {
+        ctx.run(c"CONFIG", &[b"SET", b"tls-cluster", &before])?;
+        CHANNEL.with(|channel| channel.tls_cluster = None);
+    }
+    Ok(())
+}
+
+/// Returns whether the latest answer of this replica may not have arrived.
+pub fn has_failed() -> bool {
+    CHANNEL.with(|channel| channel.has_failed)
+}
+
+/// The filter. Returns whether the first argument of a command is an answer.
+fn take_answer(key: &[u8]) -> bool {
+    let Some((rest, end)) = key.split_last_chunk() else { return false };
+    // One comparison of numbers takes the same time, however many bytes are equal.
+    if u128::from_ne_bytes(*end) != u128::from_ne_bytes(secret()) {
+        return false;
+    }
+    if let Some(answer) = rest.strip_prefix(PREFIX).and_then(Answer::decode) {
+        state::note(Event::Recover(Recover::Answer(&answer)));
+        state::request_work();
+    }
+    true
+}
