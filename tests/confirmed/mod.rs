@@ -1,20 +1,19 @@
 //! Tests `redislock.confirm-grants`: a client hears of a grant only after a replica has it, and a
-//! new master grants locks as soon as another server has joined it by a partial resynchronization.
+//! master grants locks as soon as it has heard from two servers that have forgotten nothing.
 
 mod answers;
+mod doubt;
+mod notes;
 mod promise;
 mod promotions;
 mod refusals;
 mod threads;
 
-use crate::support::{Client, Server, eventually, replica_of};
+use crate::support::{Client, Server, eventually, replica_of, server::free_port};
 
-const SETTINGS: [&str; 4] = [
-    "appendonly yes",
-    "redislock.confirm-grants yes",
-    "redislock.max-ttl-ms 60000",
-    "repl-diskless-sync-delay 0",
-];
+/// A doubt that waits for the longest lease outlasts the patience of a test.
+const SETTINGS: [&str; 3] =
+    ["redislock.confirm-grants yes", "redislock.max-ttl-ms 600000", "repl-diskless-sync-delay 0"];
 
 /// A master and its two replicas.
 struct Trio {
@@ -22,7 +21,7 @@ struct Trio {
 }
 
 impl Trio {
-    /// Starts three servers, and ends the wait that follows the first start.
+    /// Starts three new servers, and waits until none has a gap.
     fn start() -> Self {
         Self::with(&[])
     }
@@ -33,7 +32,7 @@ impl Trio {
         let replicas = [replica_of(&master, &settings), replica_of(&master, &settings)];
         let trio = Self { servers: [master].into_iter().chain(replicas).collect() };
         trio.wait_for_replicas(0, 2);
-        (0..3).for_each(|number| end_doubt(&mut trio.client(number)));
+        (0..3).for_each(|number| trio.wait_for_all_clear(number));
         trio
     }
 
@@ -47,6 +46,27 @@ impl Trio {
             let info = client.text("INFO replication");
             (info.matches("state=online").count() == count).then_some(())
         });
+    }
+
+    fn wait_for_all_clear(&self, number: usize) {
+        let mut client = self.client(number);
+        let fields =
+            ["redislock_gap_left_ms", "redislock_note_pages", "redislock_quarantine_left_ms"];
+        eventually("an all-clear", || fields.iter().all(|it| client.info(it) == "0").then_some(()));
+    }
+
+    /// Disconnects a replica, which stays a replica.
+    fn cut(&self, replica: usize) {
+        self.client(replica).say(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
+    }
+
+    /// Kills the master, promotes server 2, and lets server 1 follow it until it grants locks.
+    fn fail_over(&mut self) -> Client {
+        self.servers[0].kill();
+        let mut master = self.promote(2);
+        self.follow(1, 2);
+        granted(&mut master, "probe", "prober");
+        master
     }
 
     fn promote(&self, number: usize) -> Client {
@@ -65,7 +85,7 @@ impl Trio {
     }
 }
 
-/// Ends a doubt, as an operator does after the first start.
+/// Ends doubt, gap and notes, as an operator can.
 fn end_doubt(client: &mut Client) {
     client.say("CONFIG SET redislock.confirm-grants no");
     client.say("CONFIG SET redislock.confirm-grants yes");
@@ -81,4 +101,12 @@ fn granted(client: &mut Client, key: &str, owner: &str) -> i64 {
             Err(_) => None,
         }
     })
+}
+
+/// Returns three servers of which server 2 has missed the lock `k` of `alice`, and her token.
+fn with_missed_grant(settings: &[&str]) -> (Trio, i64) {
+    let trio = Trio::with(settings);
+    trio.cut(2);
+    let token = trio.client(0).acquired("k", "alice", 600_000);
+    (trio, token)
 }

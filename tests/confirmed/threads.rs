@@ -50,7 +50,7 @@ fn a_replica_does_not_write_to_a_connection_that_an_io_thread_owns() {
 
 #[test]
 fn requests_for_reports_stay_out_of_the_aof() {
-    let server = Server::with(&[&SETTINGS[..], &["appendfsync always"]].concat());
+    let server = Server::with(&[&SETTINGS[..], &["appendonly yes", "appendfsync always"]].concat());
     let _replica = replica_of(&server, &SETTINGS);
     let mut master = server.client();
     end_doubt(&mut master);

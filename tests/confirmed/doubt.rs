@@ -1,0 +1,133 @@
+//! Rules 3 and 5: a master grants nothing until it has heard from two servers without a gap.
+
+use super::{SETTINGS, Trio, end_doubt, granted, with_missed_grant};
+use crate::support::{Client, Server, Waiter, catch_up, error_line, eventually};
+
+fn number(client: &mut Client, field: &str) -> u64 {
+    client.info(field).parse().expect("a number")
+}
+
+/// Checks that a master stays in doubt, although a replica has answered.
+fn assert_long_doubt(trio: &Trio, master: usize, replica: usize) {
+    let (mut master, mut replica) = (trio.client(master), trio.client(replica));
+    // An answer is a MIGRATE. The second question follows a second after the first.
+    replica.say("CONFIG RESETSTAT");
+    eventually("two answers", || {
+        let stats = replica.text("INFO commandstats");
+        let calls = stats.split("cmdstat_migrate:calls=").nth(1)?.split(',').next()?;
+        (calls.parse::<u64>().ok()? >= 2).then_some(())
+    });
+    let error = eventually("a refusal that lasts", || {
+        let reply = master.try_call(&["LOCK.ACQUIRE", "other", "bob", "1000"]);
+        Some(error_line(&reply.expect_err("it is in doubt")))
+            .filter(|it| it.starts_with("QUARANTINE "))
+    });
+    assert!(error.ends_with("retry in 1000 ms"), "{error}");
+    let named = error.split(' ').find_map(|word| word.parse::<u64>().ok());
+    for left_ms in [named.expect("a time"), number(&mut master, "redislock_quarantine_left_ms")] {
+        assert!((400_000..=602_000).contains(&left_ms), "{left_ms}: {error}");
+    }
+    assert_eq!(master.info("redislock_quarantine_cause"), "doubt");
+}
+
+/// Returns servers of which number 2 has been promoted, and number 1 has crashed and follows it.
+/// `alice` holds the lock `k`.
+fn after_two_crashes() -> Trio {
+    let mut trio = Trio::start();
+    trio.client(0).acquired("k", "alice", 600_000);
+    catch_up(&mut trio.client(0), &mut trio.client(2));
+    trio.servers[0].kill();
+    trio.servers[1].crash();
+    trio.promote(2);
+    trio.follow(1, 2);
+    trio
+}
+
+#[test]
+fn the_answer_of_a_replica_with_a_gap_ends_no_doubt() {
+    let trio = after_two_crashes();
+    assert_long_doubt(&trio, 2, 1);
+    assert!(number(&mut trio.client(1), "redislock_gap_left_ms") > 0, "an early all-clear");
+}
+
+/// Another master may have ended the lease, and may have granted the lock to another owner.
+#[test]
+fn no_lease_is_extended_in_doubt() {
+    let trio = after_two_crashes();
+    let mut master = trio.client(2);
+    master.error_of("LOCK.EXTEND k alice 600000");
+    assert_long_doubt(&trio, 2, 1);
+    assert!(master.error_of("LOCK.EXTEND k alice 600000").starts_with("QUARANTINE "));
+}
+
+#[test]
+fn only_a_switch_that_succeeds_ends_a_doubt_and_waiters_keep_their_places() {
+    let trio = after_two_crashes();
+    let mut master = trio.client(2);
+    let line = |owner| format!("LOCK.ACQUIRE free {owner} 60000 BLOCK 0");
+    let mut bob = Waiter::joins(&trio.servers[2], &mut master, &line("bob"));
+    let mut carol = Waiter::joins(&trio.servers[2], &mut master, &line("carol"));
+    master.error_of("CONFIG SET redislock.confirm-grants no maxmemory much");
+    assert_long_doubt(&trio, 2, 1);
+    end_doubt(&mut master);
+    let token = bob.token();
+    master.release("free", "bob");
+    assert!(carol.token() > token);
+}
+
+#[test]
+fn a_master_that_has_crashed_needs_the_answers_of_both_replicas() {
+    let (mut trio, _) = with_missed_grant(&[]);
+    trio.cut(1);
+    trio.servers[0].crash();
+    trio.follow(2, 0);
+    assert_long_doubt(&trio, 0, 2);
+    trio.follow(1, 0);
+    let mut master = trio.client(0);
+    granted(&mut master, "probe", "prober");
+    assert_eq!(master.acquire("k", "bob", 1_000), None);
+    (0..3).for_each(|number| trio.wait_for_all_clear(number));
+}
+
+#[test]
+fn two_new_servers_are_no_first_start() {
+    let (mut trio, _) = with_missed_grant(&[]);
+    trio.cut(1);
+    (trio.servers[0], trio.servers[2]) = (Server::with(&SETTINGS), Server::with(&SETTINGS));
+    trio.follow(2, 0);
+    assert_long_doubt(&trio, 0, 2);
+}
+
+/// The servers have neither an AOF nor an RDB file.
+#[test]
+fn three_servers_that_have_crashed_are_no_first_start() {
+    let (mut trio, _) = with_missed_grant(&[]);
+    trio.servers.iter_mut().for_each(Server::kill);
+    trio.servers.iter_mut().for_each(Server::start_again);
+    trio.follow(1, 0);
+    trio.follow(2, 0);
+    trio.wait_for_replicas(0, 2);
+    assert_long_doubt(&trio, 0, 2);
+}
+
+#[test]
+fn a_master_asks_again_when_a_replica_returns_from_another_master() {
+    let trio = Trio::start();
+    let (mut old, mut new) = (trio.client(0), trio.promote(1));
+    trio.follow(2, 1);
+    granted(&mut new, "k", "alice");
+    trio.follow(2, 0);
+    granted(&mut old, "probe", "prober");
+    assert_eq!(old.acquire("k", "bob", 1_000), None);
+}
+
+/// The second crash would stop all grants if the replica still had its gap.
+#[test]
+fn an_all_clear_ends_the_gap_of_a_replica() {
+    let mut trio = Trio::start();
+    trio.servers[1].crash();
+    assert!(number(&mut trio.client(1), "redislock_gap_left_ms") > 0);
+    trio.follow(1, 0);
+    trio.wait_for_all_clear(1);
+    trio.fail_over();
+}
