@@ -63,6 +63,8 @@ pub fn notify(output: &Output) {
     }
     for effect in &output.effects {
         let (lock, owner, reason) = match effect {
+            // The owner has heard of this loss when the cooldown began, and may have a new hold.
+            Effect::Ended { reason: EndReason::CooledDown, .. } => continue,
             Effect::Ended { lock, owner, reason, .. } => (*lock, owner.clone(), *reason),
             Effect::Cooling { lock, token, reason } => {
                 let hold =

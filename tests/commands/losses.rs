@@ -78,6 +78,23 @@ fn each_holder_has_its_own_channel() {
 }
 
 #[test]
+fn the_end_of_a_cooldown_is_not_the_loss_of_a_new_hold() {
+    check(
+        "
+        listener: SUBSCRIBE losses                                      -> [subscribe, losses, 1]
+        LOCK.ACQUIRE k alice 1 SHARED COOLDOWN 60000 NOTIFY losses      -> t1
+        listener:                                                       -> [message, losses, alice]
+        LOCK.ACQUIRE k alice 60000 SHARED NOTIFY losses                 -> t2
+        LOCK.RELEASE k alice TOKEN t1                                   -> 0
+        PUBLISH losses next                                             -> 1
+        DEL k                                                           -> 1
+        listener:                                                       -> [message, losses, next]
+        listener:                                                       -> [message, losses, alice]
+        ",
+    );
+}
+
+#[test]
 fn extend_needs_the_right_to_publish() {
     check(
         "

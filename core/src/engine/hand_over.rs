@@ -127,7 +127,7 @@ impl Engine {
         let waited_us = now.boot.us_since(waiter.arrived_at());
         let token = self.grant(now, keys, &waiter.owner, &spec, raise, Some(waited_us));
         // An owner that uses QUEUE can still get the token until its queue position expires.
-        let before = Lease { until: waiter.kept_until.unwrap_or_default(), cooldown: Millis::ZERO };
+        let before = Lease { until: waiter.kept_until.unwrap_or_default(), ..Lease::default() };
         for Blocked { client, .. } in connections {
             let holds = token.clone().map(|token| self.expect(client, keys, token, before));
             let holds = holds.unwrap_or_default();

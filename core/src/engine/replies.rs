@@ -17,7 +17,8 @@ impl Engine {
         self.connections.leave(client, (reply, HoldIds::new()), &mut self.queues, &mut self.out);
     }
 
-    /// Prepares for a request. The client has its last token only if the server has buffered it.
+    /// Ends the state of a connection's last request. Its token counts as delivered if the server
+    /// has buffered it, and as lost otherwise.
     pub(super) fn receive(&mut self, client: ClientId) {
         self.connections.note_written(client);
         self.reply(client, Reply::Nil);

@@ -2,7 +2,7 @@
 
 use crate::failover::quarantine::{Act, Quarantine};
 use crate::failover::role::Role;
-use crate::locks::hold::{ClientId, Hold, Lease};
+use crate::locks::hold::{ClientId, Hold, Lease, Terms};
 use crate::locks::store::Locks;
 use crate::locks::table::KeyRef;
 use crate::locks::token::Tokens;
@@ -34,23 +34,24 @@ pub struct Engine {
 impl Engine {
     /// Ends the holds of a key that are abandoned, have expired, or have lost their connection.
     pub(super) fn settle(&mut self, now: Now, at: &mut KeyRef<'_>) {
-        self.locks.settle(now.boot, at, &mut self.out);
-        if let Some(holds) = at.lock.and_then(|id| self.connections.undelivered.take_abandoned(id))
+        let undelivered = &mut self.connections.undelivered;
+        if let Some(holds) = at.lock.and_then(|id| undelivered.take_abandoned(id))
+            && self.locks.under(at).is_some()
         {
             holds.into_iter().for_each(|it| self.locks.take_back(now.boot, at, it, &mut self.out));
-            self.locks.settle(now.boot, at, &mut self.out);
         }
+        self.locks.settle(now.boot, at, &mut self.out);
     }
 
-    /// Applies `change` to the owner's live hold. If `client` is given, the longer lease is taken
-    /// back unless a reply reaches the owner. Otherwise the owner is alive and knows of the hold, so
+    /// Applies `change` to the owner's live hold. With a `receiver`, the change is taken back unless
+    /// that connection or another one tells the owner. Without one, the owner knows of the hold, so
     /// the hold stays even if the reply to its first request is lost.
     pub(super) fn renew(
         &mut self,
         now: Now,
         at: &KeyRef<'_>,
         owner: &[u8],
-        client: Option<ClientId>,
+        receiver: Option<ClientId>,
         change: impl FnOnce(&mut Hold),
     ) {
         let Some(lock) = at.lock else { return };
@@ -59,15 +60,17 @@ impl Engine {
         };
         let undelivered = &mut self.connections.undelivered;
         self.locks.change(at, index, &mut self.out, |hold| {
-            let (before, until, cooldown) = (hold.token, hold.until, hold.terms().cooldown);
+            let (token, until, Terms { cooldown, session, .. }) =
+                (hold.token, hold.until, *hold.terms());
             change(hold);
             self.tokens.observe(at.key, hold.token);
-            match client {
-                Some(client) => {
-                    undelivered.expect(client, (lock, hold.token), Lease { until, cooldown })
-                }
-                None => undelivered.forget((lock, before)),
-            }
+            let Some(client) = receiver else { return undelivered.forget((lock, token)) };
+            undelivered.expect(client, (lock, hold.token), Lease { until, cooldown, session });
+            // The lease can expire before the request is refused.
+            hold.set_terms(Terms {
+                cooldown: cooldown.max(hold.terms().cooldown),
+                ..*hold.terms()
+            });
         });
     }
 

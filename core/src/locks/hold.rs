@@ -71,11 +71,12 @@ impl HoldSpec {
     }
 }
 
-/// How long a hold lasts. The default has already ended.
+/// What an owner had before a grant. The default is nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub until: BootTime,
     pub cooldown: Millis,
+    pub session: Option<ClientId>,
 }
 
 /// The stage of a hold.

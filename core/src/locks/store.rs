@@ -162,14 +162,20 @@ impl Locks {
         out: &mut Outbox,
     ) {
         let Some(index) = self.holds(at).iter().position(|it| it.token == token) else { return };
-        let locked_until = before.until.after(before.cooldown);
-        if locked_until <= now {
+        if before.until.after(before.cooldown) <= now {
             return self.end(at, index, EndReason::Undelivered, out);
         }
         self.change(at, index, out, |hold| {
-            let is_live = hold.stage() == Stage::Live;
-            hold.until = hold.until.min(if is_live { before.until } else { locked_until });
-            hold.set_terms(Terms { cooldown: before.cooldown, ..*hold.terms() });
+            let (terms, cooldown) = (*hold.terms(), before.cooldown);
+            hold.until = match terms.stage {
+                Stage::Live => hold.until.min(before.until),
+                Stage::Cooling => {
+                    hold.until.before(terms.cooldown).min(before.until).after(cooldown)
+                }
+            };
+            // An earlier connection may have closed unnoticed, so the hold is not bound to it again.
+            let session = terms.session.filter(|_| terms.session == before.session);
+            hold.set_terms(Terms { cooldown, session, ..terms });
         });
     }
 

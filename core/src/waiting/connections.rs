@@ -1,6 +1,6 @@
 //! The state of each connection, from its request until the reply is written.
 //!
-//! Only [`Connections::leave`] ends a wait, and it always replies. So each request that has returned
+//! Only [`Connections::leave`] ends a wait, and it replies to every connection that waits. So each request that has returned
 //! [`Reply::Blocked`] gets exactly one reply.
 
 use super::queue::{Queues, WaiterId};

@@ -29,7 +29,7 @@ pub(crate) const MAX_PER_STEP: usize = 256;
 /// a file.
 const NOT_BEGUN: BootTime = BootTime::from_ns(u64::MAX);
 
-/// The deadline of a position that only a demotion can still preserve.
+/// The deadline of a waiter whose wait the server has ended. See [`Queues::keep_for_demotion`].
 const ENDED: BootTime = BootTime::from_ns(0);
 
 /// How long a client that waits with BLOCK keeps its queue position after a failover or a restart.
@@ -319,8 +319,8 @@ impl Queues {
         }
     }
 
-    /// Keeps a replicated waiter in its queues until the next time-out, without a right to the lock.
-    /// A server that becomes a replica ends all waits before it reports its new role.
+    /// Leaves a replicated waiter in its queues until the next time-out, but grants it nothing. A
+    /// server ends all waits before it reports a demotion, which must preserve this position.
     pub fn keep_for_demotion(&mut self, id: WaiterId) {
         let waiter = self.waiters.get_mut(id);
         if let Some(waiter) = waiter.filter(|it| it.is_replicated && it.kept_until.is_none()) {

@@ -347,7 +347,8 @@ impl Naive {
             // A request of an older connection can be a late duplicate.
             let known = hold.session.filter(|&it| it != ClientId::ELSEWHERE);
             hold.session = spec.terms.session.filter(|&it| known.is_none_or(|known| known <= it));
-            hold.cooldown = spec.terms.cooldown;
+            let kept = if self.confirms.is_some() { hold.cooldown } else { Millis::ZERO };
+            hold.cooldown = spec.terms.cooldown.max(kept);
         }
         let refusal = if raise.is_some() { Unconfirmed::Token } else { Unconfirmed::Grant };
         self.withhold(self.confirms, Reply::Token(token), refusal)

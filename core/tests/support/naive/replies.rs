@@ -19,6 +19,7 @@ pub struct Delivery {
     pub receivers: Vec<ClientId>,
     /// The end of the lease and the cooldown without that grant.
     before: (BootTime, Millis),
+    session_before: Option<ClientId>,
     is_abandoned: bool,
     /// The end of the lease on which the owner relies.
     told: BootTime,
@@ -69,6 +70,7 @@ impl Naive {
         }
         if hold.delivery.receivers.is_empty() {
             hold.delivery.before = (hold.until, hold.cooldown);
+            hold.delivery.session_before = hold.session;
         }
         hold.delivery.receivers.extend(self.confirms);
     }
@@ -131,17 +133,20 @@ impl Naive {
         let now = self.now;
         for hold in self.holds.iter_mut().filter(|it| keys.is_none_or(|all| all.contains(&it.key)))
         {
-            let is_closed = hold.session.is_some_and(|it| self.closed.contains(&it));
-            if is_closed {
-                cool(hold, now);
-            }
             if std::mem::take(&mut hold.delivery.is_abandoned) {
                 let (until, cooldown) = hold.delivery.before;
-                let until = if hold.is_cooling { until.after(cooldown) } else { until };
-                (hold.until, hold.cooldown) = (hold.until.min(until), cooldown);
+                hold.until = match hold.is_cooling {
+                    true => hold.until.before(hold.cooldown).min(until).after(cooldown),
+                    false => hold.until.min(until),
+                };
+                hold.cooldown = cooldown;
+                hold.session = hold.session.filter(|it| Some(*it) == hold.delivery.session_before);
                 let promised = hold.delivery.promised.iter().map(|it| it.1);
                 let relied = promised.fold(hold.delivery.told, BootTime::max);
                 assert!(hold.is_cooling || relied <= until.max(now), "never-early: {hold:?}");
+            }
+            if now < hold.until && hold.session.is_some_and(|it| self.closed.contains(&it)) {
+                cool(hold, now);
             }
         }
         self.settle();
