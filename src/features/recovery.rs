@@ -117,6 +117,6 @@ fn merge(ctx: Context<'_>, now: Now, db: u32, name: Name<'_>) -> bool {
     let lock = key.as_ref().and_then(|key| data_type::lock_under(key).ok());
     let at = lock.map(|lock| KeyRef { db, key: name.bytes(), lock });
     let Ok(output) = state::step(now, Event::Recover(Recover::Merge(at))) else { return false };
-    effects::carry_out(ctx, now, key.as_ref().map(|key| (name, key)), output, Origin::Here);
+    effects::carry_out(ctx, now, key.as_ref().map(|key| (name, key)), &output, Origin::Here);
     true
 }
