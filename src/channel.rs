@@ -1,6 +1,6 @@
 //! The way from a master to its replicas and back. The module API has nothing for the way back.
 //!
-//! A master propagates `LOCK._END key 1 RECOVER message`, which changes nothing on older versions.
+//! A master propagates `LOCK._END key 1 RECOVER origin message`, which older versions ignore.
 //! A replica answers with MIGRATE, of a key whose name is the answer. A command filter on the master
 //! takes the answer, and turns the RESTORE of MIGRATE into PING. So nothing is stored, nothing
 //! fails, and the user of the replication needs no further permission.
@@ -34,14 +34,14 @@ struct Channel {
     filter: Option<Filter>,
     /// A replica takes over the secret of its master, so that late answers find a filter too.
     secret: Secret,
-    /// Whether the latest answer of this replica may not have arrived.
-    has_failed: bool,
+    /// The nonce in the latest answer of this replica, if that answer may not have arrived.
+    failed: Option<u64>,
     /// The operator's value of `tls-cluster`, while the module has changed it.
     tls_cluster: Option<Vec<u8>>,
 }
 
 static CHANNEL: Global<Channel> =
-    Global::new(Channel { filter: None, secret: [0; 16], has_failed: false, tls_cluster: None });
+    Global::new(Channel { filter: None, secret: [0; 16], failed: None, tls_cluster: None });
 
 /// Adds the filter, or removes it.
 pub fn set_open(ctx: Context<'_>, is_open: bool) {
@@ -56,6 +56,13 @@ fn secret() -> Secret {
     CHANNEL.with(|channel| channel.secret)
 }
 
+/// Returns what tells the messages of this group from those of others. While a slot migrates, Valkey
+/// passes the commands of the source on to the replicas of the target.
+fn origin(ctx: Context<'_>) -> String {
+    let id = || ctx.server_info(c"replication", c"master_replid");
+    ctx.flags().is_cluster().then(id).flatten().unwrap_or_default()
+}
+
 /// Propagates a message to the replicas. The server must accept writes.
 pub fn send_message(ctx: Context<'_>, message: &[u8]) {
     // An older replica would log an error for a key of another type.
@@ -63,28 +70,42 @@ pub fn send_message(ctx: Context<'_>, message: &[u8]) {
     let fits =
         |key: &OwnedName| data_type::lock_under(&ctx.open(key.name(), Access::Write)).is_ok();
     let Some(key) = (0..).map(name).find(fits) else { return };
-    let [token, word, message] = [b"1", WORD, &[message, &secret()].concat()].map(OwnedName::new);
-    ctx.replicate_to_replicas(c"LOCK._END", &[&key, &token, &word, &message].map(OwnedName::name));
+    let (origin, message) = (origin(ctx), [message, &secret()].concat());
+    let words = [key.name().bytes(), b"1", WORD, origin.as_bytes(), &message].map(OwnedName::new);
+    ctx.replicate_to_replicas(c"LOCK._END", &words.each_ref().map(OwnedName::name));
 }
 
 /// Returns whether the arguments of LOCK._END are a message. No hold has the token 1.
 pub fn is_message(args: &[Name<'_>]) -> bool {
-    matches!(args, [_, _, token, word, _] if token.bytes() == b"1" && word.bytes() == WORD)
+    matches!(args, [_, _, token, word, _, _] if token.bytes() == b"1" && word.bytes() == WORD)
 }
 
-/// Returns the message in the arguments of LOCK._END, or `None` if a later version has sent it.
-pub fn read_message(args: &[Name<'_>]) -> Option<Message> {
-    let (message, secret) = args.last()?.bytes().split_last_chunk()?;
-    CHANNEL.with(|channel| channel.secret = *secret);
-    Message::decode(message)
+/// Returns the message in the arguments of LOCK._END, or `None` if another group or a later version
+/// has sent it.
+pub fn read_message(ctx: Context<'_>, args: &[Name<'_>]) -> Option<Message> {
+    let [.., from, message] = args else { return None };
+    if from.bytes() != origin(ctx).as_bytes() {
+        return None;
+    }
+    let (message, secret) = message.bytes().split_last_chunk()?;
+    let message = Message::decode(message);
+    CHANNEL.with(|channel| {
+        channel.secret = *secret;
+        // An answer can arrive after its time-out. The master then has no reason to ask again.
+        if let Some(Message::Clear(heard)) = &message {
+            channel.failed.take_if(|nonce| heard.contains(nonce));
+        }
+    });
+    message
 }
 
 /// Sends an answer to the master. A cluster allows this only during a command of the master.
 pub fn send_answer(ctx: Context<'_>, answer: &[u8]) {
     let result =
         with_tls_of_replication(ctx, || migrate(ctx, &[PREFIX, answer, &secret()].concat()));
-    let had_failed = CHANNEL.with(|it| std::mem::replace(&mut it.has_failed, result.is_err()));
-    if let (Err(error), false) = (result, had_failed) {
+    let failed = result.is_err().then(|| Answer::decode(answer)).flatten().map(|it| it.nonce);
+    let before = CHANNEL.with(|channel| std::mem::replace(&mut channel.failed, failed));
+    if let (Err(error), None) = (result, before) {
         log(Level::Warning, &format!("the master may not have received an answer: {error}"));
     }
 }
@@ -136,7 +157,7 @@ pub fn restore_tls(ctx: Context<'_>) -> Result<(), String> {
 
 /// Returns whether the latest answer of this replica may not have arrived.
 pub fn has_failed() -> bool {
-    CHANNEL.with(|channel| channel.has_failed)
+    CHANNEL.with(|channel| channel.failed.is_some())
 }
 
 /// The filter. Returns whether the first argument of a command is an answer.

@@ -80,7 +80,9 @@ pub fn memory_at_exit() -> Option<Memory> {
 /// Handles a message of the master, and answers it.
 pub fn receive(ctx: Context<'_>, args: &[Name<'_>]) {
     // During a slot migration, another master receives the message too.
-    if let Some(message) = (!state::is_master()).then(|| channel::read_message(args)).flatten() {
+    if !state::is_master()
+        && let Some(message) = channel::read_message(ctx, args)
+    {
         effects::apply(ctx, state::now(), Event::Recover(Recover::Message(&message)));
     }
 }
