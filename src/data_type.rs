@@ -2,6 +2,7 @@
 //! engine.
 
 use crate::error::Error;
+use crate::features::confirm;
 use crate::server::api::{Flags, Level, OtherType, ValueType, log};
 use crate::server::data_type::{
     AofWriter, Digest, Reader, Value, Writer, register as register_type,
@@ -104,6 +105,9 @@ impl Value for Handle {
     fn load(file: &mut Reader) -> Option<NonZeroU64> {
         let count = file.number().filter(|count| *count <= MAX_HOLDS)?;
         let (db, key) = file.key().unwrap_or_default();
+        if count > 0 && confirm::refuses_import(file, &key) {
+            return None;
+        }
         let mut lock = None;
         for _ in 0..count {
             let now = state::now();

@@ -107,6 +107,20 @@ impl Reader {
         }
     }
 
+    /// Passes a context to `work`. The context of the stream itself has no client, so calling a
+    /// command with it would crash the server.
+    pub fn with_context<R>(&self, work: impl FnOnce(Context<'_>) -> R) -> Option<R> {
+        // SAFETY: a `Reader` guarantees an open RDB stream. The callback runs with the server's
+        // lock, and the new context cannot leave `work`, after which this function frees it.
+        unsafe {
+            let of_stream = server!(RedisModule_GetContextFromIO)(self.0);
+            let ctx = server!(RedisModule_GetDetachedThreadSafeContext)(of_stream);
+            let result = Context::from_raw(ctx).map(work);
+            server!(RedisModule_FreeThreadSafeContext)(ctx);
+            result
+        }
+    }
+
     /// Returns the database and the name of the key that is being loaded.
     pub fn key(&self) -> Option<(u32, Vec<u8>)> {
         // SAFETY: a `Reader` guarantees an open RDB stream, and the server keeps the key's name

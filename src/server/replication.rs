@@ -27,11 +27,23 @@ impl Context<'_> {
         Some(Replication { offset: role.number(&[1])?, replicas: replicas.collect() })
     }
 
-    /// Returns whether a replica of this server has reported an offset. Backup tools do not.
+    /// Returns whether a replica of this server has reported an offset in the last three seconds.
+    /// Backup tools do not. A healthy replica reports once a second, and `lag` counts whole seconds.
     pub fn has_reporting_replica(self) -> bool {
         let name = |index| CString::new(format!("slave{index}")).ok();
         let mut lines = (0..).map_while(|index| self.server_info(c"replication", &name(index)?));
-        lines.any(|line| line.contains("state=online") && !line.contains(",offset=0,"))
+        lines.any(|line| {
+            let has = |field| line.split(',').any(|it| it == field);
+            has("state=online")
+                && !has("offset=0")
+                && ["lag=0", "lag=1", "lag=2"].into_iter().any(has)
+        })
+    }
+
+    /// Returns whether CLUSTER SETSLOT has prepared this server to receive a slot key by key.
+    pub fn is_importing(self, slot: u16) -> bool {
+        let nodes = self.query(c"CLUSTER", [b"NODES"]);
+        nodes.is_some_and(|it| it.text(&[]).is_some_and(|it| it.contains(&format!("[{slot}-<-"))))
     }
 
     /// Makes this replica report its replication offset to its master. Otherwise, a replica reports
