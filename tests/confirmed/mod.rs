@@ -2,11 +2,15 @@
 //! master grants locks as soon as it has heard from two servers that have forgotten nothing.
 
 mod answers;
+mod channel;
 mod doubt;
+mod filter;
+mod group;
 mod notes;
 mod promise;
 mod promotions;
 mod refusals;
+mod slots;
 mod threads;
 
 use crate::support::{Client, Server, eventually, replica_of, server::free_port};

@@ -1,20 +1,77 @@
 //! A server that cannot keep the promise of one holder says why.
 
-use super::SETTINGS;
-use crate::support::{Server, eventually};
+use super::group::Node;
+use crate::support::server::free_port;
+use crate::support::{Server, Stream, eventually};
+
+const VERDICT: &str = "redislock_one_holder";
+
+fn assert_says(server: &Server, reason: &str) {
+    let mut client = server.client();
+    eventually(reason, || (client.info(VERDICT) == reason).then_some(()));
+    assert!(server.log().contains(&format!("cannot keep its promise: {reason}")), "{reason}");
+}
 
 #[test]
 fn info_and_the_server_log_name_each_setting_that_breaks_the_promise() {
     let eviction = ["maxmemory 1gb", "maxmemory-policy allkeys-lru", "rename-command CONFIG \"\""];
     for (settings, reason) in [
-        (&["appendonly no"][..], "appendonly is no"),
-        (&eviction, "maxmemory-policy can evict locks"),
+        (&eviction[..], "maxmemory-policy can evict locks"),
         (&["cluster-enabled yes"], "cluster-allow-replica-migration is yes"),
-        (&["redislock.max-ttl-ms 3600001"], "redislock.max-ttl-ms is more than an hour"),
+        (&["rename-command ROLE other"], "ROLE has been renamed"),
+        (&["rename-command MIGRATE other"], "MIGRATE has been renamed"),
+        (&["rename-command CONFIG other"], "CONFIG has been renamed"),
     ] {
-        let server = Server::with(&[&SETTINGS[..], settings].concat());
-        let mut client = server.client();
-        eventually(reason, || (client.info("redislock_one_holder") == reason).then_some(()));
-        assert!(server.log().contains(reason), "{reason}");
+        assert_says(&Server::with(&[&super::SETTINGS[..], settings].concat()), reason);
     }
+}
+
+#[test]
+fn a_master_needs_a_replica_and_a_replica_must_have_none() {
+    let [mut master, mut replica, mut fourth] = [(); 3].map(|()| Node::with(&[]));
+    master.reaches(VERDICT, "no replica");
+    replica.follow(&mut master);
+    master.reaches(VERDICT, "ok");
+    replica.reaches(VERDICT, "ok");
+    fourth.follow(&mut replica);
+    assert_says(&replica.server, "this replica has a replica");
+    replica.server.kill();
+    master.reaches(VERDICT, "no replica");
+}
+
+#[test]
+fn a_replica_says_so_while_it_cannot_reach_the_port_of_its_master() {
+    let (mut master, mut replica) = (Node::with(&[]), Node::with(&[]));
+    replica.follow(&mut master);
+    master.reaches(VERDICT, "ok");
+    // The connection of the replication stays open. Each new stream makes the master ask.
+    let port = free_port();
+    master.admin.say(&format!("CONFIG SET port {port}"));
+    master.admin.say("CLIENT KILL TYPE normal");
+    let _stream = Stream::of(port);
+    assert_says(&replica.server, "answers do not reach the master");
+    assert!(replica.server.log().contains("may not have received an answer: IOERR"));
+
+    master.admin.say(&format!("CONFIG SET port {}", master.server.port()));
+    let _stream = Stream::of(master.server.port());
+    replica.reaches(VERDICT, "ok");
+}
+
+#[test]
+fn a_late_answer_is_no_lasting_fault() {
+    let (mut master, mut replica) = (Node::with(&[]), Node::with(&[]));
+    // Two servers without a gap end the doubt, so the master asks only once for each new replica.
+    [&mut master, &mut replica].into_iter().for_each(Node::end_gap);
+    replica.follow(&mut master);
+    master.is_ready();
+    replica.server.signal("STOP");
+    let mut stream = Stream::of(master.server.port());
+    eventually("a question", || stream.command().contains(&b"RECOVER".into()).then_some(()));
+    drop(stream);
+    master.reaches("connected_slaves", "1");
+    master.server.signal("STOP");
+    replica.server.signal("CONT");
+    assert_says(&replica.server, "answers do not reach the master");
+    master.server.signal("CONT");
+    replica.reaches(VERDICT, "ok");
 }

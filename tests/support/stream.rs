@@ -25,13 +25,18 @@ impl Stream {
         Self { wire, markers: 0 }
     }
 
+    /// Returns the words of the next command.
+    pub fn command(&mut self) -> Vec<Vec<u8>> {
+        self.wire.command().expect("a command")
+    }
+
     /// Returns the commands that the server has replicated since the last call, except PING and
     /// SELECT. Sends PUBLISH through `client`, and reads the stream until this PUBLISH arrives.
     pub fn heard(&mut self, client: &mut Client) -> Vec<String> {
         self.markers += 1;
         let marker = format!("PUBLISH marker:{} x", self.markers);
         client.say(&marker);
-        let commands = std::iter::repeat_with(|| shown(&self.wire.command().expect("a command")));
+        let commands = std::iter::repeat_with(|| shown(&self.command()));
         let commands = commands.take_while(|command| *command != marker);
         commands.filter(|it| it != "PING" && !it.starts_with("SELECT ")).collect()
     }

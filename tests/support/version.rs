@@ -63,6 +63,11 @@ impl Version {
         self.is_at_least([0; 3], [9, 0, 1])
     }
 
+    /// Returns whether a cluster node announces its TLS port and its plain port for replication.
+    pub fn announces_both_ports(self) -> bool {
+        self.is_at_least([7, 2, 0], [0; 3])
+    }
+
     /// Returns whether a replica with I/O threads hands the connection of its master to one of them.
     pub fn gives_master_to_io_thread(self) -> bool {
         self.is_at_least([8, 6, 0], [u32::MAX; 3])

@@ -1,0 +1,79 @@
+//! The command filter takes only answers, and only the answer to the latest question counts.
+
+use super::group::Node;
+use crate::support::{Stream, eventually};
+use redis::Value;
+use redis_lock_core::{Answer, Content, Message, Summary};
+
+/// Reads the next question and the secret from a replication stream.
+fn question(stream: &mut Stream) -> (u128, Vec<u8>) {
+    eventually("a question", || {
+        let words = stream.command();
+        let (message, secret) = words.get(5)?.split_last_chunk::<16>()?;
+        let Message::Ask(question) = Message::decode(message)? else { return None };
+        Some((question, secret.to_vec()))
+    })
+}
+
+/// Answers like two replicas without a gap. Returns whether the filter has taken the answers.
+fn answer(node: &mut Node, question: u128, secret: &[u8]) -> bool {
+    let replies = [1, 2].map(|nonce| {
+        let answer = Answer { question, nonce, content: Content::Summary(Summary::default()) };
+        let key = [b"{redislock}:", &answer.encode()[..], secret].concat();
+        node.admin.try_call(&[&b"RESTORE"[..], &key, b"0", b"no dump"])
+    });
+    replies.iter().all(|reply| *reply == Ok(Value::SimpleString("PONG".into())))
+}
+
+#[test]
+fn an_answer_needs_the_secret_and_the_question() {
+    let mut master = Node::with(&[]);
+    let mut stream = Stream::of(master.server.port());
+    // The master asks again from time to time, so the right answer can come too late.
+    eventually("the right answer ends the doubt", || {
+        let (question, secret) = question(&mut stream);
+        for byte in [0, 15] {
+            let mut wrong = secret.clone();
+            wrong[byte] ^= 1;
+            assert!(!answer(&mut master, question, &wrong));
+        }
+        assert!(answer(&mut master, question ^ 1, &secret));
+        assert!(answer(&mut master, question ^ (1 << 127), &secret));
+        assert_eq!(master.admin.info("redislock_quarantine_cause"), "doubt");
+        assert!(answer(&mut master, question, &secret));
+        (master.admin.info("redislock_quarantine_cause") == "none").then_some(())
+    });
+}
+
+/// A replica takes over the secret of its master whatever its own setting is. So the test knows the
+/// secret of a server on which the setting is off.
+#[test]
+fn the_filter_exists_only_while_the_setting_is_on() {
+    let (mut master, mut replica) = (Node::with(&[]), Node::with(&["redislock.confirm-grants no"]));
+    replica.follow(&mut master);
+    replica.reaches("master_link_status", "up");
+    for (number, is_on) in [false, true, false].into_iter().enumerate() {
+        let value = if is_on { "yes" } else { "no" };
+        replica.admin.say(&format!("CONFIG SET redislock.confirm-grants {value}"));
+        let (question, secret) = question(&mut Stream::of(master.server.port()));
+        master.admin.say(&format!("SET marker{number} x"));
+        eventually("the replica has the question", || {
+            replica.admin.exists(&format!("marker{number}")).then_some(())
+        });
+        assert_eq!(answer(&mut replica, question, &secret), is_on);
+    }
+}
+
+#[test]
+fn restore_and_migrate_work_as_before() {
+    let (mut from, mut to) = (Node::with(&[]), Node::with(&[]));
+    for key in ["k", "{redislock}:0", "{redislock}:a-name-of-more-than-sixteen-bytes"] {
+        from.admin.say(&format!("SET {key} value"));
+        let dump = from.admin.bytes(&["DUMP", key]);
+        from.admin.say(&format!("MIGRATE 127.0.0.1 {} {key} 0 60000", to.server.port()));
+        from.admin.call(&[b"RESTORE", key.as_bytes(), b"0", &dump]);
+        for node in [&mut from, &mut to] {
+            assert_eq!(node.admin.text(&format!("GET {key}")), "value");
+        }
+    }
+}

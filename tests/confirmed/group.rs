@@ -1,0 +1,160 @@
+//! Three servers with TLS, passwords or a cluster. No step here makes a server count an error, so a
+//! test can check that the channel causes none.
+
+use super::SETTINGS;
+use crate::support::server::{binary, free_port};
+use crate::support::{Client, Server, eventually};
+use std::path::Path;
+use std::process::Command;
+
+/// Longer than the patience of a test, so only answers can end a doubt.
+pub const LEASE_MS: u64 = 600_000;
+
+pub const CLUSTER: [&str; 3] = [
+    "cluster-enabled yes",
+    "cluster-allow-replica-migration no",
+    "cluster-require-full-coverage no",
+];
+
+/// A server, and a connection that stays logged in when the server gets a password.
+pub struct Node {
+    pub server: Server,
+    pub admin: Client,
+    tls_port: Option<u16>,
+}
+
+impl Node {
+    pub fn with(settings: &[&str]) -> Self {
+        Self::new(settings, None)
+    }
+
+    /// Also listens for TLS. `certificates` comes from [`certificates`].
+    pub fn new(settings: &[&str], certificates: Option<&Path>) -> Self {
+        let tls_port = certificates.map(|_| free_port());
+        let mut lines = vec![format!("redislock.max-ttl-ms {LEASE_MS}")];
+        if let Some((folder, port)) = certificates.zip(tls_port) {
+            let files = [("cert", "certificate"), ("ca-cert", "certificate"), ("key", "key")];
+            let line = |(kind, name)| format!("tls-{kind}-file {}/{name}.pem", folder.display());
+            lines.extend(files.map(line));
+            lines.push(format!("tls-port {port}"));
+        }
+        let lines: Vec<_> = lines.iter().map(String::as_str).collect();
+        let server = Server::with(
+            &[&SETTINGS[..], &["appendonly no", "io-threads 1"], &lines, settings].concat(),
+        );
+        let mut admin = server.client();
+        admin.say("CONFIG RESETSTAT");
+        Self { server, admin, tls_port }
+    }
+
+    /// Returns the TLS port if `setting` is on, and else the plain port.
+    fn port_for(&mut self, setting: &str) -> u16 {
+        let is_on = self.admin.texts(&format!("CONFIG GET {setting}")).contains(&"yes".into());
+        self.tls_port.filter(|_| is_on).unwrap_or(self.server.port())
+    }
+
+    pub fn is_cluster(&mut self) -> bool {
+        self.admin.info("cluster_enabled") == "1"
+    }
+
+    pub fn follow(&mut self, master: &mut Self) {
+        if self.is_cluster() {
+            let name = master.admin.text("CLUSTER MYID");
+            self.admin.say(&format!("CLUSTER REPLICATE {name}"));
+        } else {
+            self.admin.say(&format!("REPLICAOF 127.0.0.1 {}", master.port_for("tls-replication")));
+        }
+    }
+
+    pub fn reaches(&mut self, field: &str, value: &str) {
+        eventually(&format!("{field} is {value}"), || {
+            (self.admin.info(field) == value).then_some(())
+        });
+    }
+
+    /// Declares that this server has forgotten nothing.
+    pub fn end_gap(&mut self) {
+        self.admin.say("CONFIG SET redislock.confirm-grants no");
+        self.admin.say("CONFIG SET redislock.confirm-grants yes");
+    }
+
+    /// Waits until an all-clear has named this replica, which shows that its answer has arrived.
+    pub fn is_cleared(&mut self) {
+        self.reaches("redislock_gap_left_ms", "0");
+        self.reaches("redislock_note_pages", "0");
+    }
+
+    /// Waits until this master can grant.
+    pub fn is_ready(&mut self) {
+        self.reaches("redislock_quarantine_cause", "none");
+        self.reaches("redislock_one_holder", "ok");
+        if self.is_cluster() {
+            eventually("the cluster is up", || crate::support::cluster::is_ready(&mut self.admin));
+        }
+    }
+
+    /// Acquires a free lock, even if a busy machine makes some confirmations late.
+    pub fn acquired(&mut self, key: &str, owner: &str) -> i64 {
+        let words = ["LOCK.ACQUIRE", key, owner, &LEASE_MS.to_string()];
+        eventually("a grant", || redis::from_redis_value(self.admin.try_call(&words).ok()?).ok())
+    }
+
+    /// Panics if the channel has left a key, an error, or a line in a log.
+    pub fn assert_no_trace(&mut self) {
+        self.server.assert_healthy();
+        assert_eq!(self.admin.texts("KEYS {redislock}:*"), [""; 0]);
+        assert_eq!(self.admin.say("ACL LOG"), redis::Value::Array(Vec::new()));
+        // A replica begins its handshake with PING, before it logs in.
+        let errors = self.admin.text("INFO errorstats").replace("errorstat_NOAUTH", "");
+        // A busy machine can make a confirmation or an answer late.
+        let errors = errors.replace("errorstat_NOREPLICAS", "");
+        let harmless = ["> version ", "> on this server", "IOERR error or timeout", "do not reach"];
+        assert!(!errors.contains("errorstat_"), "{errors}");
+        let commands = self.admin.text("INFO commandstats");
+        assert!(!commands.contains("cmdstat_restore"), "{commands}");
+        let log = self.server.log();
+        let is_news = |line: &&str| !harmless.iter().any(|it| line.contains(it));
+        let lines = log.lines().filter(|it| it.contains("<redislock>") || it.contains("CRITICAL"));
+        assert_eq!(Vec::from_iter(lines.filter(is_news)), [""; 0]);
+    }
+}
+
+/// Makes the nodes of a cluster know each other.
+pub fn meet(nodes: &mut [&mut Node]) {
+    let mut ports = Vec::new();
+    for (epoch, node) in nodes.iter_mut().enumerate() {
+        node.admin.say(&format!("CLUSTER SET-CONFIG-EPOCH {}", epoch + 1));
+        for port in &ports {
+            node.admin.say(&format!("CLUSTER MEET 127.0.0.1 {port}"));
+        }
+        ports.push(node.port_for("tls-cluster"));
+    }
+    for node in nodes {
+        eventually("the nodes know each other", || {
+            let known = node.admin.text("CLUSTER NODES");
+            (known.lines().count() == ports.len() && !known.contains("handshake")).then_some(())
+        });
+    }
+}
+
+/// Makes two replicas follow a new master, and waits until it has heard both.
+pub fn join([master, replicas @ ..]: &mut [Node; 3]) {
+    replicas.iter_mut().for_each(|replica| replica.follow(master));
+    replicas.iter_mut().for_each(Node::is_cleared);
+    master.is_ready();
+}
+
+/// Returns a folder with a self-signed certificate, or `None` if the server has no TLS.
+pub fn certificates() -> Option<tempfile::TempDir> {
+    if Server::start().client().texts("CONFIG GET tls-port").is_empty() {
+        eprintln!("skipped: {} was built without TLS", binary());
+        return None;
+    }
+    let folder = tempfile::tempdir().expect("a directory");
+    let mut openssl = Command::new("openssl");
+    openssl.args(["req", "-x509", "-nodes", "-days", "1", "-subj", "/CN=localhost"]);
+    openssl.args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]);
+    openssl.args(["-keyout", "key.pem", "-out", "certificate.pem"]).current_dir(&folder);
+    assert!(openssl.output().expect("the program openssl").status.success());
+    Some(folder)
+}

@@ -1,0 +1,116 @@
+//! Confirmed grants while a slot migrates.
+
+use super::group::{CLUSTER, Node, join, meet};
+use crate::support::cluster::{give, is_ready, migrate, open, state_of_move};
+use crate::support::{Stream, eventually};
+
+/// A lock in the slot of the channel's keys.
+const KEY: &str = "{redislock}k";
+
+/// A master with two replicas, all slots and a lock, and a master with one replica and no slots.
+struct Shards {
+    source: [Node; 3],
+    target: Node,
+    replica: Node,
+    slot: u32,
+    token: i64,
+}
+
+impl Shards {
+    fn start() -> Self {
+        let mut source = [(); 3].map(|()| Node::with(&CLUSTER));
+        let [mut target, mut replica] = [(); 2].map(|()| Node::with(&CLUSTER));
+        source[0].admin.say("CLUSTER ADDSLOTSRANGE 0 16383");
+        meet(&mut Vec::from_iter(source.iter_mut().chain([&mut target, &mut replica])));
+        // Without a gap, two servers are enough to end a doubt.
+        [&mut target, &mut replica].into_iter().for_each(Node::end_gap);
+        replica.follow(&mut target);
+        join(&mut source);
+        target.is_ready();
+        target.assert_no_trace();
+        replica.assert_no_trace();
+        let slot = source[0].admin.number(&format!("CLUSTER KEYSLOT {KEY}")) as u32;
+        let token = source[0].acquired(KEY, "alice");
+        Self { source, target, replica, slot, token }
+    }
+
+    /// Makes both masters ask, and waits until the answers have ended their doubts.
+    fn ask(&mut self) {
+        for master in [&mut self.source[0], &mut self.target] {
+            let mut stream = Stream::of(master.server.port());
+            eventually("a question", || {
+                stream.command().contains(&b"RECOVER".into()).then_some(())
+            });
+            master.is_ready();
+        }
+    }
+
+    fn assert_arrived(&mut self) {
+        eventually("the target has the lock", || {
+            let token = self.target.admin.try_call(&["LOCK.FENCE", KEY]);
+            (token == Ok(redis::Value::Int(self.token))).then_some(())
+        });
+    }
+
+    fn cut_off_target(&mut self) {
+        self.replica.server.signal("STOP");
+        self.target.reaches("redislock_one_holder", "no replica");
+    }
+}
+
+#[test]
+fn a_master_takes_over_a_lock_only_while_a_replica_reports() {
+    let mut it = Shards::start();
+    open(it.slot, &mut it.source[0].admin, &mut it.target.admin);
+    it.ask();
+    it.cut_off_target();
+    let port = it.target.server.port();
+    it.source[0].admin.error_of(&format!("MIGRATE 127.0.0.1 {port} {KEY} 0 60000"));
+    assert_eq!(it.source[0].admin.fence(KEY), Some(it.token));
+    assert_eq!(it.target.admin.info("redislock_locks"), "0");
+    assert!(it.target.server.log().contains("no replica has reported"));
+
+    it.replica.server.signal("CONT");
+    it.target.is_ready();
+    migrate(KEY, &mut it.source[0].admin, &it.target.server);
+    give(it.slot, &mut it.source[0].admin, &mut it.target.admin);
+    it.assert_arrived();
+    // Another master has the slot of the channel's keys now.
+    it.ask();
+    it.source.iter_mut().skip(1).for_each(Node::assert_no_trace);
+}
+
+/// Redis goes on with such a migration after a failed command, so a refusal would lose the lock.
+#[test]
+fn an_atomic_migration_survives_questions_and_a_silent_replica() {
+    let mut probe = Node::with(&CLUSTER);
+    let is_valkey = probe.admin.try_call(&["CLUSTER", "GETSLOTMIGRATIONS"]).is_ok();
+    if !is_valkey && probe.admin.try_call(&["CLUSTER", "MIGRATION", "STATUS", "ALL"]).is_err() {
+        return eprintln!("skipped: this server migrates only single keys");
+    }
+    let mut it = Shards::start();
+    let (slot, name) = (it.slot, it.target.admin.text("CLUSTER MYID"));
+    eventually("the cluster is up", || is_ready(&mut it.target.admin));
+    it.cut_off_target();
+    // The source stops before it hands over the slot, and forwards its commands to the target.
+    let (source, target) = (&mut it.source[0].admin, &mut it.target.admin);
+    if is_valkey {
+        source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
+        source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {name}"));
+        eventually("it forwards", || (state_of_move(source) == "waiting-to-pause").then_some(()));
+    } else {
+        source.say("DEBUG ASM-FAILPOINT migrate-main-channel handoff-prep");
+        target.say(&format!("CLUSTER MIGRATION IMPORT {slot} {slot}"));
+    }
+    it.target.reaches("redislock_locks", "1");
+    it.replica.server.signal("CONT");
+    it.ask();
+    match is_valkey {
+        true => it.source[0].admin.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0"),
+        false => it.source[0].admin.call(&["DEBUG", "ASM-FAILPOINT", "", ""]),
+    };
+    it.assert_arrived();
+    it.ask();
+    it.source.iter_mut().chain([&mut it.replica]).for_each(Node::assert_no_trace);
+    assert!(!it.target.server.log().contains("CRITICAL"));
+}
