@@ -111,7 +111,9 @@ impl Node {
         let harmless = ["> version ", "> on this server", "IOERR error or timeout", "do not reach"];
         assert!(!errors.contains("errorstat_"), "{errors}");
         let commands = self.admin.text("INFO commandstats");
-        assert!(!commands.contains("cmdstat_restore"), "{commands}");
+        let of_migrate =
+            if self.is_cluster() { "cmdstat_restore-asking" } else { "cmdstat_restore" };
+        assert!(!commands.contains(of_migrate), "{commands}");
         let log = self.server.log();
         let is_news = |line: &&str| !harmless.iter().any(|it| line.contains(it));
         let lines = log.lines().filter(|it| it.contains("<redislock>") || it.contains("CRITICAL"));

@@ -1,6 +1,6 @@
 //! A server that cannot keep the promise of one holder says why.
 
-use super::group::Node;
+use super::group::{Node, certificates};
 use crate::support::server::free_port;
 use crate::support::{Server, Stream, eventually};
 
@@ -74,4 +74,16 @@ fn a_late_answer_is_no_lasting_fault() {
     assert_says(&replica.server, "answers do not reach the master");
     master.server.signal("CONT");
     replica.reaches(VERDICT, "ok");
+}
+
+/// A replica changes `tls-cluster` for an answer, and the server then reads the certificates again.
+#[test]
+fn a_replica_says_so_if_its_certificate_is_gone() {
+    let Some(folder) = certificates() else { return };
+    let [mut master, mut replica] =
+        [(); 2].map(|()| Node::new(&["tls-replication yes"], Some(folder.path())));
+    std::fs::remove_file(folder.path().join("certificate.pem")).expect("our own file");
+    replica.follow(&mut master);
+    assert_says(&replica.server, "answers do not reach the master");
+    assert_eq!(replica.admin.texts("CONFIG GET tls-cluster"), ["tls-cluster", "no"]);
 }
