@@ -5,11 +5,11 @@ import struct
 from typing import Any
 
 import pytest
-from servers import MODULE, ROOT, eventually
+from servers import MODULE, ROOT, eventually, free_port
 from site_under_test import Site, url
 
 GOOD = ["appendonly yes", "tcp-keepalive 10", "maxclients 500", "redislock.max-waiters 400"]
-CONFIRMED = [*GOOD, "redislock.confirm-grants yes", "redislock.max-ttl-ms 60000"]
+CONFIRMED = [*GOOD, "appendonly no", "redislock.confirm-grants yes", "repl-diskless-sync-delay 0"]
 
 
 def faults(site: Site, key: str = "") -> dict[str, Any]:
@@ -66,7 +66,7 @@ def test_many_waiters(site: Site) -> None:
 def test_quarantine(site: Site) -> None:
     site.use(*GOOD, "redislock.quarantine yes")
     site.server.call(*faults(site)["FAIL quarantine"]["fix"].split())
-    assert "grants no locks" in faults(site)["WARN quarantine"]["text"]
+    assert "(cause: start)" in faults(site)["WARN quarantine"]["text"]
 
 
 def test_a_user_without_info_and_config(site: Site) -> None:
@@ -90,7 +90,11 @@ def test_confirmed_grants_need_two_replicas_with_the_same_settings(site: Site) -
     servers = [site.use(*CONFIRMED)]
     for replicas in 0, 1:
         assert f"the master has {replicas}" in faults(site)["FAIL failover"]["text"]
+        assert "(cause: doubt)" in faults(site)["WARN quarantine"]["text"]
         servers.append(site.add_replica(*CONFIRMED))
+    eventually("three new servers need no further step", lambda: faults(site) == {})
+    site.server.call("CONFIG", "SET", "repl-diskless-sync", "yes", "repl-diskless-sync-delay", 5)
+    mend(site, "WARN failover")
     for server in servers:
         server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
     fix = faults(site)["WARN failover"]["fix"].split()
@@ -98,9 +102,40 @@ def test_confirmed_grants_need_two_replicas_with_the_same_settings(site: Site) -
     assert "but yes on the master" in faults(site)["FAIL failover"]["text"]
     for server in servers:
         server.call(*fix)
-    assert set(faults(site)) <= {"WARN quarantine"}
+    eventually("nothing is wrong", lambda: faults(site) == {})
     site.add_replica(*CONFIRMED)
     assert "the master has 3" in faults(site)["FAIL failover"]["text"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "reason", "fix"),
+    [
+        ("rename-command MIGRATE other", "MIGRATE has been renamed", "remove that rename-command"),
+        ("rename-command CONFIG other", "CONFIG has been renamed", "remove that rename-command"),
+        ("cluster-enabled yes", "cluster-allow-replica-migration is yes", "CONFIG SET cluster-allow-replica-migration"),
+    ],
+)
+def test_a_server_that_cannot_keep_the_promise(site: Site, settings: str, reason: str, fix: str) -> None:
+    server = site.use(*CONFIRMED, settings, f"cluster-port {free_port()}")
+    if "cluster" in settings:
+        server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    eventually(reason, lambda: server.client.info("redislock")["redislock_one_holder"] == reason)
+    found = faults(site)["FAIL failover"]
+    assert found["text"].endswith(reason)
+    assert found["fix"].startswith(fix)
+
+
+def test_a_replica_that_cannot_answer(site: Site) -> None:
+    master = site.use(*CONFIRMED)
+    site.add_replica(*CONFIRMED)
+    # Only the connection of the replication stays open. The master asks again when it gets a replica.
+    port = free_port()
+    master.call("CONFIG", "SET", "port", port)
+    master.call("CLIENT", "KILL", "TYPE", "normal")
+    master.port = port
+    site.url = url(master)
+    site.add_replica(*CONFIRMED)
+    eventually("doctor names it", lambda: "second connection" in faults(site).get("FAIL failover", {}).get("fix", ""))
 
 
 def test_independent_servers_need_quarantine(site: Site) -> None:

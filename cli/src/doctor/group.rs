@@ -35,6 +35,10 @@ pub fn module(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
 }
 
 pub fn failover(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
+    // This comes first, because it needs no CONFIG.
+    if let Some(finding) = broken_promise(facts) {
+        return Some(finding);
+    }
     facts.text("redislock.quarantine")?;
     for name in ["redislock.confirm-grants", "redislock.quarantine", "redislock.max-ttl-ms"] {
         if let (Some(own), Some(master)) = (facts.text(name), group.master.text(name))
@@ -61,13 +65,36 @@ pub fn failover(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
         ),
         0 => pass("no replica is connected"),
         _ if has_quarantine && needed > 0 => pass("quarantine keeps one holder"),
-        2 => warn(twice, "CONFIG SET redislock.max-ttl-ms 60000 redislock.confirm-grants yes"),
+        2 => warn(twice, "CONFIG SET redislock.confirm-grants yes"),
         _ => warn(twice, "use two replicas and redislock.confirm-grants yes"),
     })
 }
 
+/// Passes on the reason in `redislock_one_holder`, unless [`confirmed`] can say more.
+fn broken_promise(facts: &Facts) -> Option<Finding> {
+    let reason = facts.text("redislock_one_holder")?;
+    let replicas = facts.number("connected_slaves")?;
+    let cure = match reason.as_str() {
+        "ok" | "off" => return None,
+        "no replica" | "more than two replicas" if replicas != 2 => return None,
+        "no replica" => "check that the replicas run, and have loaded their data",
+        "more than two replicas" => "remove all but two replicas",
+        "this replica has a replica" => "stop the server that follows this replica",
+        "maxmemory-policy can evict locks" => "CONFIG SET maxmemory-policy noeviction",
+        "cluster-allow-replica-migration is yes" => "CONFIG SET cluster-allow-replica-migration no",
+        "answers do not reach the master" => {
+            "let this replica open a second connection to its master; its log has the error"
+        }
+        "tls-cluster could not be set back" => "make the files of the TLS certificates readable",
+        it if it.ends_with("has been renamed") => {
+            "remove that rename-command from redis.conf, and restart; use ACL rules instead"
+        }
+        _ => "change that setting",
+    };
+    Some(fail(format!("confirmed grants cannot keep their promise: {reason}"), cure))
+}
+
 fn confirmed(facts: &Facts, replicas: u64) -> Option<Finding> {
-    let verdict = facts.text("redislock_one_holder")?;
     Some(if replicas != 2 {
         let cure = if replicas < 2 {
             "add a replica with REPLICAOF"
@@ -78,19 +105,13 @@ fn confirmed(facts: &Facts, replicas: u64) -> Option<Finding> {
             format!("redislock.confirm-grants needs 2 replicas, but the master has {replicas}"),
             cure,
         )
-    } else if facts.is_on("cluster_enabled") && facts.is_on("cluster-allow-replica-migration") {
-        fail(
-            "a replica can move to another master",
-            "CONFIG SET cluster-allow-replica-migration no",
+    } else if facts.is_on("repl-diskless-sync") && facts.number("repl-diskless-sync-delay")? > 0 {
+        warn(
+            "after a failover, new locks can wait for the delay of a full resynchronization",
+            "CONFIG SET repl-diskless-sync-delay 0",
         )
-    } else if verdict == "ok" || verdict == "off" {
-        // The server updates its verdict only once a second.
-        pass("confirmed grants keep one holder")
     } else {
-        fail(
-            format!("confirmed grants cannot keep their promise: {verdict}"),
-            "change that setting",
-        )
+        pass("confirmed grants keep one holder")
     })
 }
 

@@ -10,10 +10,9 @@ fn can_wait(facts: &Facts) -> bool {
 }
 
 pub fn appendonly(facts: &Facts) -> Option<Finding> {
-    let cure = "CONFIG SET appendonly yes";
     Some(match facts.number("aof_enabled")? {
-        0 if facts.is_on("redislock.confirm-grants") => fail("confirmed grants need the AOF", cure),
-        0 => warn("without the AOF, a crash frees held locks", cure),
+        0 if facts.is_on("redislock.confirm-grants") => pass("confirmed grants need no AOF"),
+        0 => warn("without the AOF, a crash frees held locks", "CONFIG SET appendonly yes"),
         _ => pass("the AOF is on"),
     })
 }
@@ -53,18 +52,25 @@ pub fn quarantine(facts: &Facts) -> Option<Finding> {
     const LONG_MS: i64 = 3_600_000;
     let max_ttl_ms = facts.number("redislock.max-ttl-ms")?.cast_signed();
     let left_ms = facts.number("redislock_quarantine_left_ms")?.cast_signed();
-    let longest = format!("a crash or failover can stop all grants for {}", time(max_ttl_ms));
+    let is_timed = facts.is_on("redislock.quarantine");
+    let event = if is_timed { "a crash or failover" } else { "only two failures at once" };
+    let longest = format!("{event} can stop all grants for {}", time(max_ttl_ms));
+    let cause = facts.text("redislock_quarantine_cause").unwrap_or_else(|| "unknown".into());
     Some(if !can_wait(facts) {
         pass("off")
-    } else if max_ttl_ms > LONG_MS {
+    } else if is_timed && max_ttl_ms > LONG_MS {
         fail(longest, "CONFIG SET redislock.max-ttl-ms 60000")
+    } else if cause == "replicas" {
+        warn("this server grants no locks (cause: replicas)", "remove all but two replicas")
     } else if left_ms > 0 {
-        let setting =
-            if facts.is_on("redislock.quarantine") { "quarantine" } else { "confirm-grants" };
+        let (first, setting) = match cause.as_str() {
+            "doubt" | "notes" => ("connect both replicas, or wait", "confirm-grants"),
+            _ => ("wait", if is_timed { "quarantine" } else { "confirm-grants" }),
+        };
         warn(
-            format!("this server grants no locks for another {}", time(left_ms)),
+            format!("this server grants no locks for up to {} (cause: {cause})", time(left_ms)),
             format!(
-                "wait; if no old lock can exist, set redislock.{setting} to no and back to yes"
+                "{first}; if no old lock can exist, set redislock.{setting} to no and back to yes"
             ),
         )
     } else {
