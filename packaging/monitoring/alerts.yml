@@ -10,12 +10,12 @@ groups:
         expr: redis_script_values{key="redislock_quarantine_left_ms"} > 0
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} has granted no locks for five minutes: it may have lost some"
+          summary: "{{ $labels.instance }} has granted no locks for five minutes: see redislock_quarantine_cause in INFO"
       - alert: RedisLockTwoHolders
         expr: redis_script_values{key="redislock_one_holder"} == 0
         for: 5m
         annotations:
-          summary: "A failover of {{ $labels.instance }} can give a lock to two clients: see redislock_one_holder in INFO"
+          summary: "Confirmed grants on {{ $labels.instance }} cannot keep their promise: see redislock_one_holder in INFO"
       - alert: RedisLockUnconfirmed
         expr: increase(redis_script_values{key="redislock_unconfirmed_replies"}[10m]) > 0
         for: 10m

@@ -10,6 +10,8 @@ tests:
       - {series: 'redis_script_values{instance="good", key="redislock_stopped"}', values: 0x60}
       - {series: 'redis_script_values{instance="bad", key="redislock_stopped"}', values: 1x60}
       - {series: 'redis_script_values{instance="good", key="redislock_quarantine_left_ms"}', values: 90000 0x59}
+      # A doubt of milliseconds shows the longest time that it can last.
+      - {series: 'redis_script_values{instance="short doubt", key="redislock_quarantine_left_ms"}', values: 0x53 86402000 86402000 0x4}
       - {series: 'redis_script_values{instance="bad", key="redislock_quarantine_left_ms"}', values: 9000000-60000x60}
       - {series: 'redis_script_values{instance="good", key="redislock_one_holder"}', values: 0x3 1x57}
       - {series: 'redis_script_values{instance="without replicas", key="redislock_one_holder"}', values: -1x60}
