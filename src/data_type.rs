@@ -2,7 +2,7 @@
 //! engine.
 
 use crate::error::Error;
-use crate::features::confirm;
+use crate::features::cluster::slot_of;
 use crate::server::api::{Flags, Level, OtherType, ValueType, log};
 use crate::server::data_type::{
     AofWriter, Digest, Reader, Value, Writer, register as register_type,
@@ -105,7 +105,7 @@ impl Value for Handle {
     fn load(file: &mut Reader) -> Option<NonZeroU64> {
         let count = file.number().filter(|count| *count <= MAX_HOLDS)?;
         let (db, key) = file.key().unwrap_or_default();
-        if count > 0 && confirm::refuses_import(file, &key) {
+        if count > 0 && refuses_import(file, &key) {
             return None;
         }
         let mut lock = None;
@@ -213,6 +213,25 @@ impl Value for Handle {
 pub fn change_queue(record: &[u8]) -> Result<bool, Error> {
     let output = state::step(state::now(), Event::ApplyQueue(record))?;
     Ok(output.reply == Reply::Yes)
+}
+
+/// Returns whether MIGRATE must fail, so that the source keeps a lock that no replica would get here.
+///
+/// Does not apply to CLUSTER MIGRATION IMPORT of Redis, which also uses RESTORE. It goes on after a
+/// failed command, so a refusal would lose the lock.
+fn refuses_import(file: &Reader, key: &[u8]) -> bool {
+    let settings = state::read(|engine| *engine.settings());
+    let applies = settings.confirm_grants
+        && settings.is_cluster
+        && state::is_master()
+        && !Flags::of_server().is_loading();
+    let is_alone =
+        |ctx: Context<'_>| !ctx.has_reporting_replica() && ctx.is_importing(slot_of(key));
+    let refuses = applies && file.with_context(is_alone) == Some(true);
+    if refuses {
+        log(Level::Warning, "refused a migrating lock, because no replica has reported recently");
+    }
+    refuses
 }
 
 /// Returns whether the module accepts the token of a loaded lock. If a client adds a lock with

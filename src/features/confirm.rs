@@ -5,11 +5,9 @@
 //! change. A replica reports its offset as soon as it has applied changes to locks. Some replicas
 //! cannot do that on their own, so the master also asks.
 
-use super::cluster::slot_of;
 use super::recovery::is_on;
 use crate::server::Context;
-use crate::server::api::{Flags, Level, OwnedName, is_write_paused, log};
-use crate::server::data_type::Reader;
+use crate::server::api::{Level, OwnedName, is_write_paused, log};
 use crate::server::global::Global;
 use crate::{channel, effects, state};
 use redis_lock_core::{BootTime, Cause, Event, Millis, Now};
@@ -89,22 +87,6 @@ pub fn owes_request() -> bool {
     state::read(|engine| engine.needs_report())
         && FACTS.with(|facts| facts.asked_at != withheld_replies())
         && !is_write_paused()
-}
-
-/// Returns whether MIGRATE must fail, so that the source keeps a lock that no replica would get here.
-///
-/// Does not apply to CLUSTER MIGRATION IMPORT of Redis, which also uses RESTORE. It goes on after a
-/// failed command, so a refusal would lose the lock.
-pub fn refuses_import(file: &Reader, key: &[u8]) -> bool {
-    let flags = Flags::of_server();
-    let applies = is_on() && flags.is_cluster() && state::is_master() && !flags.is_loading();
-    let is_alone =
-        |ctx: Context<'_>| !ctx.has_reporting_replica() && ctx.is_importing(slot_of(key));
-    let refuses = applies && file.with_context(is_alone) == Some(true);
-    if refuses {
-        log(Level::Warning, "refused a migrating lock, because no replica has reported recently");
-    }
-    refuses
 }
 
 /// Counts the replicas and checks the settings, once a second.
