@@ -4,8 +4,9 @@
 use crate::containers::bytes::Bytes;
 use crate::formats::record::{Raw, Record, RecordBuffer};
 use crate::formats::talk::{MAX_PAGE, MAX_PAGES, Page};
-use crate::locks::hold::Hold;
+use crate::locks::{hold::Hold, token::Token};
 use crate::time::{BootTime, Millis};
+use std::collections::BTreeMap;
 
 /// A hold that a server has dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -23,15 +24,33 @@ impl Note {
     pub fn read(page: &Page, now: BootTime) -> Option<Vec<Self>> {
         let (mut notes, mut rest) = (Vec::new(), &page.bytes[..]);
         while !rest.is_empty() {
-            let ((db, Raw(key), Raw(record)), more) = postcard::take_from_bytes(rest).ok()?;
-            let mut hold = Record::decode(record, now)?.hold;
-            hold.until = hold.until.before(Millis::new(page.age_ms));
-            notes.push(Self { db, key: key.into(), hold });
-            rest = more;
+            notes.push(Self::take(&mut rest, page.age_ms, now)?);
         }
         Some(notes)
     }
+
+    /// Reads the first note of `rest`, and removes it.
+    fn take(rest: &mut &[u8], age_ms: u64, now: BootTime) -> Option<Self> {
+        let ((db, Raw(key), Raw(record)), more) = postcard::take_from_bytes(rest).ok()?;
+        let mut hold = Record::decode(record, now)?.hold;
+        hold.until = hold.until.before(Millis::new(age_ms));
+        *rest = more;
+        Some(Self { db, key: key.into(), hold })
+    }
+
+    /// Returns whether a note for one of `holds` says all that this note says.
+    fn is_covered(&self, holds: &ByToken<'_>) -> bool {
+        let old = &self.hold;
+        holds.get(&(old.token, self.db, &*self.key)).is_some_and(|new| {
+            (&new.owner, new.mode()) == (&old.owner, old.mode())
+                && old.until <= new.until
+                && old.locked_until() <= new.locked_until()
+        })
+    }
 }
+
+/// Holds by their tokens, databases and keys.
+type ByToken<'a> = BTreeMap<(Token, u32, &'a [u8]), &'a Hold>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Kept {
@@ -40,6 +59,20 @@ struct Kept {
     since: BootTime,
     /// The time at which the last of its holds ends.
     until: BootTime,
+}
+
+impl Kept {
+    fn drop_covered(&mut self, holds: &ByToken<'_>) {
+        let all = std::mem::take(&mut self.page.bytes);
+        let (mut rest, mut start) = (&all[..], 0);
+        while let Some(note) = Note::take(&mut rest, self.page.age_ms, self.since) {
+            let end = all.len() - rest.len();
+            if !note.is_covered(holds) {
+                self.page.bytes.extend_from_slice(&all[start..end]);
+            }
+            start = end;
+        }
+    }
 }
 
 /// The notes of this server.
@@ -81,6 +114,13 @@ impl Notes {
         holds: impl Iterator<Item = (u32, &'a [u8], &'a Hold)>,
     ) -> BootTime {
         self.pages.retain(|it| now < it.until);
+        let holds = Vec::from_iter(holds);
+        if !self.pages.is_empty() {
+            // A replica can load again and again without an all-clear. Its notes must not pile up.
+            let by_token = holds.iter().map(|&(db, key, it)| ((it.token, db, key), it)).collect();
+            self.pages.iter_mut().for_each(|it| it.drop_covered(&by_token));
+            self.pages.retain(|it| !it.page.bytes.is_empty());
+        }
         let (first, mut lost_until) = (self.pages.len(), BootTime::default());
         let (mut record, mut note) = (RecordBuffer::new(), Vec::new());
         for (db, key, hold) in holds {
