@@ -1,0 +1,258 @@
+//! Messages, answers, pages and files come from other servers and from disks, so they can be damaged.
+
+use crate::single::{self, NOW};
+use redis_lock_core::{
+    Answer, Content, Event, Hold, MAX_ANSWER, MAX_OWNER, MAX_PAGE, Memory, Message, Millis, Mode,
+    Note, Page, Recover, Recovery, Stage, Summary, Terms, Token,
+};
+
+const ROUNDS: u64 = 20_000;
+const QUESTION: u128 = 0x0123_4567_89ab_cdef_0011_2233_4455_6677;
+const NONCE: u64 = 0xfedc_ba98_7654_3210;
+
+fn hold(owner: &[u8], token: u64, terms: Terms) -> Hold {
+    let token = Token::new(token).expect("it is in range");
+    Hold::new(owner, token, NOW.boot.after(Millis::new(5_000)), terms)
+}
+
+fn notes() -> Vec<Note> {
+    let shared = Terms { mode: Mode::SHARED, cooldown: Millis::new(700), ..Terms::USUAL };
+    let cooling = Terms { stage: Stage::Cooling, ..shared };
+    vec![
+        Note { db: 0, key: b"a"[..].into(), hold: hold(b"alice", 1_000, Terms::USUAL) },
+        Note { db: 3, key: b"b"[..].into(), hold: hold(b"bob", 2_000, shared) },
+        Note { db: 3, key: b"b"[..].into(), hold: hold(b"carol", 3_000, cooling) },
+    ]
+}
+
+/// Returns the file of a server that has a gap and these notes.
+fn memory_of(notes: &[Note]) -> Memory {
+    let mut recovery = Recovery::after_crash(NOW.boot, 0, Millis::new(300), false);
+    let holds = notes.iter().map(|it| (it.db, &*it.key, &it.hold));
+    recovery.keep(NOW.boot, (NONCE, 3_000), holds);
+    Memory { complete: Some(3_000), ..recovery.memory(NOW.boot) }
+}
+
+fn messages() -> [Message; 3] {
+    let tell = Message::Tell { question: QUESTION, nonce: NONCE, page: 0 };
+    [Message::Ask(QUESTION), tell, Message::Clear(vec![1, NONCE])]
+}
+
+fn answer(content: Content) -> Answer {
+    Answer { question: QUESTION, nonce: NONCE, content }
+}
+
+fn answers() -> [Answer; 2] {
+    let Memory { summary, mut pages, .. } = memory_of(&notes());
+    [Content::Summary(summary), Content::Page(0, pages.remove(0))].map(answer)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Servers of different releases talk to each other, and read each other's files.
+#[test]
+fn the_formats_do_not_change() {
+    let (memory, page) = (memory_of(&notes()), &memory_of(&notes()).pages[0]);
+    let frozen_page = concat!(
+        "0001610f05616c696365e80788270001000000",
+        "0301620f03626f62d00f8827bc058020000000",
+        "03016211056361726f6cb8178827bc058020010000"
+    );
+    assert_eq!(hex(&page.bytes), frozen_page);
+    assert_eq!(Note::read(page, NOW.boot), Some(notes()));
+
+    let (question, nonce) = ("f7ccd5a2b4c6c88880deb7de9af1d9a2a302", "90e4d0b287d3aeeefe01");
+    let frozen =
+        [format!("00{question}"), format!("01{question}{nonce}00"), format!("020201{nonce}")];
+    for (message, frozen) in messages().into_iter().zip(frozen) {
+        assert_eq!(hex(&message.encode()), frozen);
+        assert_eq!(Message::decode(&message.encode()), Some(message));
+    }
+    let frozen = ["00ac0200b81701".to_owned(), format!("0100003b{frozen_page}")];
+    for (answer, frozen) in answers().into_iter().zip(frozen) {
+        assert_eq!(hex(&answer.encode()), format!("{question}{nonce}{frozen}"));
+        assert_eq!(Answer::decode(&answer.encode()), Some(answer));
+    }
+    let head = hex(b"redislock 2\n");
+    assert_eq!(
+        hex(&memory.encode()),
+        format!("{head}01b817ac0200b8170101003b{frozen_page}0152b9d1")
+    );
+    assert_eq!(Memory::decode(&memory.encode()), Some(memory));
+}
+
+#[test]
+fn fields_of_later_releases_are_ignored() {
+    for message in messages() {
+        assert_eq!(Message::decode(&[message.encode(), vec![7]].concat()), Some(message));
+    }
+    for answer in answers() {
+        assert_eq!(Answer::decode(&[answer.encode(), vec![7]].concat()), Some(answer));
+    }
+}
+
+#[test]
+fn the_largest_answer_fits_and_a_larger_one_is_refused() {
+    let page = Page { age_ms: u64::MAX, bytes: vec![0xff; MAX_PAGE] };
+    let content = Content::Page(u32::MAX, page);
+    let largest = Answer { question: u128::MAX, nonce: u64::MAX, content };
+    let mut bytes = largest.encode();
+    assert_eq!(Answer::decode(&bytes), Some(largest));
+    bytes.resize(MAX_ANSWER + 1, 0);
+    assert_eq!(Answer::decode(&bytes), None);
+    assert_eq!(Message::decode(&Message::Clear(vec![0; MAX_ANSWER]).encode()), None);
+}
+
+#[test]
+fn a_file_with_too_large_or_too_many_pages_is_refused() {
+    let decodes = |count, length| {
+        let pages = vec![Page { age_ms: 0, bytes: vec![0; length] }; count];
+        Memory::decode(&Memory { pages, ..Memory::default() }.encode()).is_some()
+    };
+    assert!(decodes(1, MAX_PAGE) && !decodes(1, MAX_PAGE + 1));
+    assert!(decodes(8_192, 0) && !decodes(8_193, 0));
+}
+
+/// An allocation of such a size would end the process.
+#[test]
+fn a_length_beyond_the_input_is_refused() {
+    let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+    let with_huge_length = |mut empty: Vec<u8>| {
+        assert_eq!(empty.pop(), Some(0), "the last byte is a length");
+        [&empty[..], &huge].concat()
+    };
+    assert_eq!(Message::decode(&with_huge_length(Message::Clear(Vec::new()).encode())), None);
+    let page = answer(Content::Page(0, Page::default()));
+    assert_eq!(Answer::decode(&with_huge_length(page.encode())), None);
+    let page = Page { age_ms: 0, bytes: with_huge_length(vec![0, 0]) };
+    assert_eq!(Note::read(&page, NOW.boot), None);
+}
+
+#[test]
+fn long_keys_fill_pages_and_a_key_longer_than_a_page_gives_a_gap() {
+    let long = |length| Note {
+        db: u32::MAX,
+        key: vec![7; length][..].into(),
+        hold: hold(&[b'o'; MAX_OWNER], Token::MAX, Terms::USUAL),
+    };
+    let fitting = [long(MAX_PAGE / 3), long(MAX_PAGE / 3), long(MAX_PAGE / 3)];
+    let memory = memory_of(&fitting);
+    assert_eq!((memory.summary.pages, memory.summary.gap_ms), (2, 300));
+    let read = memory.pages.iter().filter_map(|page| Note::read(page, NOW.boot)).flatten();
+    assert!(read.eq(fitting));
+
+    let memory = memory_of(&[long(1), long(MAX_PAGE)]);
+    assert_eq!((memory.summary.pages, memory.summary.gap_ms), (1, 5_000));
+}
+
+#[test]
+fn a_hold_that_is_dropped_again_replaces_its_note_unless_it_ends_earlier() {
+    let mut recovery = Recovery::new(0);
+    let mut keep = |notes: &[Note]| {
+        recovery.keep(NOW.boot, (NONCE, 3_000), notes.iter().map(|it| (it.db, &*it.key, &it.hold)));
+        let pages = recovery.memory(NOW.boot).pages;
+        Vec::from_iter(pages.iter().filter_map(|it| Note::read(it, NOW.boot)).flatten())
+    };
+    (0..3).for_each(|_| assert_eq!(keep(&notes()), notes()));
+    let mut changed = notes();
+    changed[0].hold.until = NOW.boot.after(Millis::new(9_000));
+    changed[1].hold.until = NOW.boot.after(Millis::new(1_000));
+    assert_eq!(keep(&changed[..2]), [&notes()[1..], &changed[..2]].concat());
+}
+
+/// Changes, adds or removes some bytes.
+fn damage(random: &mut fastrand::Rng, mut bytes: Vec<u8>) -> Vec<u8> {
+    for _ in 0..random.u8(1..4) {
+        let Some(at) = random.choice(0..bytes.len()) else { break };
+        match random.u8(..8) {
+            0..3 => bytes[at] ^= 1 << random.u8(..8),
+            3 | 4 => bytes[at] = random.u8(..),
+            // These bytes make a number or a length huge.
+            5 => drop(bytes.splice(at..at, vec![0xff; random.usize(1..10)])),
+            6 => drop(bytes.remove(at)),
+            _ => bytes.truncate(at),
+        }
+    }
+    bytes
+}
+
+/// Calls `decodes` with each seed, and checks that both outcomes are common.
+fn fuzz(decodes: impl Fn(&mut fastrand::Rng) -> bool) {
+    let count = (0..ROUNDS).filter(|seed| decodes(&mut fastrand::Rng::with_seed(*seed))).count();
+    println!("{count} of {ROUNDS} damaged inputs were accepted");
+    assert!((ROUNDS / 20..ROUNDS * 19 / 20).contains(&(count as u64)));
+}
+
+#[test]
+fn a_damaged_message_does_no_harm_to_a_replica() {
+    let (memory, messages) = (memory_of(&notes()), messages());
+    fuzz(|random| {
+        let bytes = messages[random.usize(..3)].encode();
+        let Some(message) = Message::decode(&damage(random, bytes)) else { return false };
+        let mut replica = single::replica(Some(&memory), NONCE);
+        replica.step(NOW, Event::Recover(Recover::Message(&message)));
+        let is_named = matches!(message, Message::Clear(nonces) if nonces.contains(&NONCE));
+        assert_eq!(replica.engine.recovery().has_notes(NOW.boot), !is_named);
+        true
+    });
+}
+
+#[test]
+fn a_damaged_answer_does_no_harm_to_a_master() {
+    let Memory { summary, pages, .. } = memory_of(&notes());
+    // The holds of this master are noted, contested, or missing from the notes.
+    let held = [&notes()[..2], &[Note { db: 1, ..notes().remove(0) }]].concat();
+    let contents =
+        [Content::Summary(Summary { gap_ms: 0, ..summary }), Content::Page(0, pages[0].clone())];
+    fuzz(|random| {
+        let mut bytes = contents.clone().map(|it| answer(it).encode());
+        let damaged = &mut bytes[random.usize(..2)];
+        *damaged = damage(random, damaged.clone());
+        let [Some(summary), Some(page)] = bytes.map(|it| Answer::decode(&it)) else { return false };
+        let mut master = single::replica(None, 1);
+        single::load(&mut master, &held);
+        master.step(NOW, Event::Recover(Recover::Reset(1)));
+        single::promote(&mut master);
+        for (ms, answer) in [(0, &summary), (250, &page), (250, &page), (250, &summary)] {
+            single::talk(&mut master, single::at(ms), QUESTION);
+            master.step(single::at(ms), Event::Recover(Recover::Answer(answer)));
+        }
+        master.engine.check_invariants();
+        let is_foreign = summary.question != QUESTION;
+        assert!(!is_foreign || master.engine.quarantine(single::at(250)).is_some());
+        true
+    });
+}
+
+#[test]
+fn the_checksum_finds_damage_to_a_file() {
+    let bytes = memory_of(&notes()).encode();
+    for seed in 0..ROUNDS {
+        let damaged = damage(&mut fastrand::Rng::with_seed(seed), bytes.clone());
+        assert!(damaged == bytes || Memory::decode(&damaged).is_none(), "seed {seed}");
+    }
+}
+
+/// The damage comes before the checksum, so that it reaches `Note::read` and the merge.
+#[test]
+fn a_file_with_a_damaged_page_gives_notes_or_a_gap() {
+    let whole = memory_of(&notes());
+    fuzz(|random| {
+        let age_ms = if random.u8(..8) == 0 { random.u64(..) >> random.u8(..64) } else { 0 };
+        let page = Page { age_ms, bytes: damage(random, whole.pages[0].bytes.clone()) };
+        let is_whole = Note::read(&page, NOW.boot).is_some_and(|notes| !notes.is_empty());
+        let file = Memory { pages: vec![page], ..whole.clone() }.encode();
+        let mut server = single::replica(Memory::decode(&file).as_ref(), NONCE);
+        let gap_ms = server.engine.recovery().summary(NOW.boot).gap_ms;
+        assert_eq!(gap_ms == whole.summary.gap_ms, is_whole);
+
+        single::load(&mut server, &notes()[random.usize(..3)..]);
+        single::promote(&mut server);
+        (0..2).for_each(|_| single::talk(&mut server, NOW, QUESTION));
+        assert!(!server.engine.recovery().has_notes(NOW.boot));
+        server.engine.check_invariants();
+        is_whole
+    });
+}

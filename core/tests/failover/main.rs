@@ -1,0 +1,31 @@
+//! Checks `redislock.confirm-grants` without servers: a lock never has two holders.
+//!
+//! | file | content |
+//! |---|---|
+//! | `parts`    | for each part of the protocol, a search that finds two holders without it |
+//! | `searches` | searches with all parts, which find nothing |
+//! | `model/`   | the three servers of these searches, which decide with `Recovery` and `Merge` |
+//! | `walks/`   | long random sequences on three whole engines |
+//! | `formats`  | damaged, oversized and frozen messages, answers and files |
+//! | `size`     | the longest step of a master that merges many notes |
+//! | `single`   | the one engine that these two files use |
+//!
+//! ```sh
+//! cargo test --locked -p redis-lock-core --test failover -- --nocapture parts  # the sequences
+//! cargo test --locked -p redis-lock-core --test failover -- --ignored  # long searches and walks
+//! SEED=7 cargo test --locked -p redis-lock-core --test failover -- --nocapture walks::no_lock
+//! ```
+//!
+//! Nothing here covers clocks of different speed, cluster slots, a fourth server, or grants by a
+//! master that runs a release without notes.
+
+mod formats;
+mod model;
+mod parts;
+mod searches;
+#[path = "../support/server.rs"]
+#[allow(dead_code, reason = "other tests use the rest")]
+mod server;
+mod single;
+mod size;
+mod walks;

@@ -1,0 +1,269 @@
+//! Replication as Redis does it: offsets, replication IDs, and partial and full joins.
+
+use super::clients::SmallHold;
+use super::shared::Shared;
+use super::{Id, Part, Restart, SERVERS, Setup, World, need};
+use redis_lock_core::{Answer, Memory, Message, Recovery};
+
+/// A command in the replication stream.
+#[derive(Clone, Hash)]
+pub enum Change {
+    Hold(Option<SmallHold>),
+    Message(Message),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Snapshot {
+    offset: u8,
+    hold: Option<SmallHold>,
+    largest_token: u8,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Link {
+    #[default]
+    Down,
+    Loading(Snapshot),
+    Up,
+}
+
+#[derive(Clone, Default, Hash)]
+pub struct Server {
+    pub master: Option<Id>,
+    pub link: Link,
+    /// The replication ID. After a start, a server has none and counts no offsets until a join.
+    pub history: Option<u8>,
+    /// The replication ID before that, and the offset up to which both are the same.
+    pub earlier: Option<(u8, u8)>,
+    pub offset: u8,
+    /// The offset at which the backlog begins, and its changes by their offsets.
+    pub start: u8,
+    pub backlog: Shared<Vec<(u8, Change)>>,
+    /// The last report on each replica's former connection, which may stay half open.
+    pub last_reports: [Option<u8>; 3],
+    /// The replicas whose full join the server has not reported to the module yet.
+    pub unnoticed: [bool; 3],
+
+    pub hold: Option<SmallHold>,
+    pub largest_token: u8,
+    pub is_old: bool,
+    pub recovery: Shared<Recovery>,
+    pub nonce: u64,
+    pub has_question: bool,
+    /// The nonces that have answered that question, one bit for each.
+    pub heard: u64,
+    /// The latest answer of this server, while it is on its way.
+    pub answer: Option<Shared<Answer>>,
+    /// A file of a clean shutdown that the old release has left alone.
+    pub stale_file: Option<Shared<Memory>>,
+}
+
+impl Server {
+    fn begin_history(&mut self, history: Option<u8>, offset: u8) {
+        (self.history, self.earlier, self.offset, self.start) = (history, None, offset, offset);
+        self.backlog = Shared::default();
+    }
+
+    fn switch_history(&mut self, history: Option<u8>) {
+        if let Some(earlier) = self.history {
+            (self.history, self.earlier) = (history, Some((earlier, self.offset)));
+        }
+    }
+}
+
+impl World {
+    /// Applies a change and passes it on. `None` is a message that has become void.
+    pub(super) fn apply(&mut self, setup: &Setup, id: Id, change: Option<Change>) {
+        match &change {
+            Some(Change::Hold(hold)) => {
+                let it = self.edit(id);
+                it.hold = *hold;
+                if let Some(hold) = hold.filter(|_| setup.has_tokens) {
+                    it.largest_token = it.largest_token.max(hold.token);
+                }
+            }
+            Some(Change::Message(message)) => self.receive(setup, id, message),
+            None => {}
+        }
+        let it = self.edit(id);
+        if it.history.is_some() {
+            it.offset += 1;
+            change.into_iter().for_each(|change| it.backlog.push((it.offset, change)));
+        }
+    }
+
+    fn master_of(&self, id: Id) -> &Server {
+        self.at(self.at(id).master.expect("only a replica has a link"))
+    }
+
+    pub(super) fn is_behind(&self, id: Id) -> bool {
+        self.at(id).link == Link::Up && self.at(id).offset < self.master_of(id).offset
+    }
+
+    pub(super) fn next_change(&self, id: Id) -> Option<Change> {
+        let next = self.master_of(id).backlog.iter().find(|it| it.0 == self.at(id).offset + 1);
+        next.map(|it| it.1.clone())
+    }
+
+    /// Returns the largest offset that ROLE shows for a replica.
+    pub(super) fn reported(&self, master: Id, replica: Id) -> Option<u8> {
+        let (it, index) = (self.at(replica), usize::from(replica));
+        let is_online = it.master == Some(master) && it.link == Link::Up;
+        let report = (is_online && !self.at(master).unnoticed[index]).then_some(it.offset);
+        report.max(self.at(master).last_reports[index])
+    }
+
+    pub(super) fn leave_master(&mut self, id: Id) {
+        if let Some(master) = self.at(id).master {
+            self.edit(master).last_reports[usize::from(id)] = self.reported(master, id);
+            self.edit(id).link = Link::Down;
+        }
+    }
+
+    fn drop_replicas(&mut self, id: Id) {
+        for replica in SERVERS {
+            if self.at(replica).master == Some(id) {
+                self.edit(replica).link = Link::Down;
+            }
+        }
+        self.edit(id).last_reports = [None; 3];
+    }
+
+    fn new_history(&self) -> Option<u8> {
+        let is_used = |number| {
+            let uses = |it: &Server| [it.history, it.earlier.map(|it| it.0)].contains(&number);
+            self.servers.iter().any(|it| uses(it))
+        };
+        (0..u8::MAX).map(Some).find(|number| !is_used(*number)).flatten()
+    }
+
+    pub(super) fn can_continue(&self, id: Id) -> bool {
+        let (it, master) = (self.at(id), self.master_of(id));
+        let is_earlier = |(history, end)| it.history == Some(history) && it.offset <= end;
+        it.history.is_some()
+            && (it.history == master.history || master.earlier.is_some_and(is_earlier))
+            && (master.start..=master.offset).contains(&it.offset)
+    }
+
+    pub(super) fn join(&mut self, setup: &Setup, id: Id, is_slow: bool) -> Option<()> {
+        let master = self.at(id).master?;
+        let &Server { history, offset, hold, largest_token, link, .. } = self.at(master);
+        // A replica serves other replicas only while its own link is up.
+        need(self.at(master).master.is_none() || link == Link::Up)?;
+        if self.can_continue(id) {
+            need(!is_slow)?;
+            if self.at(id).history != history {
+                self.edit(id).switch_history(history);
+                self.drop_replicas(id);
+            }
+            self.edit(id).link = Link::Up;
+            if setup.has(Part::DoubtAtPartialJoinAndPromotion) {
+                self.doubt(setup, master);
+            }
+            return Some(());
+        }
+        self.edit(master).history = history.or(self.new_history());
+        self.edit(master).unnoticed[usize::from(id)] = true;
+        self.edit(id).link = Link::Loading(Snapshot { offset, hold, largest_token });
+        if !is_slow {
+            self.load(setup, id)?;
+            self.notice(setup, master);
+        }
+        Some(())
+    }
+
+    pub(super) fn notice(&mut self, setup: &Setup, id: Id) {
+        self.edit(id).unnoticed = [false; 3];
+        if setup.has(Part::DoubtAtFullJoin) {
+            self.doubt(setup, id);
+        }
+    }
+
+    pub(super) fn load(&mut self, setup: &Setup, id: Id) -> Option<()> {
+        let Link::Loading(snapshot) = self.at(id).link else { return None };
+        self.drop_replicas(id);
+        self.keep(setup, id);
+        let history = self.master_of(id).history;
+        let it = self.edit(id);
+        it.begin_history(history, snapshot.offset);
+        (it.link, it.hold) = (Link::Up, snapshot.hold);
+        it.largest_token = it.largest_token.max(snapshot.largest_token);
+        Some(())
+    }
+
+    pub(super) fn promote(&mut self, setup: &Setup, id: Id) {
+        self.leave_master(id);
+        self.drop_replicas(id);
+        let history = self.new_history();
+        self.edit(id).master = None;
+        self.edit(id).switch_history(history);
+        if setup.has(Part::DoubtAtPartialJoinAndPromotion) {
+            self.doubt(setup, id);
+        }
+    }
+
+    /// The replicas of the server stay connected until its own join changes its history.
+    pub(super) fn follow(&mut self, id: Id, master: Id) {
+        self.leave_master(id);
+        self.clients.withheld.retain(|it| it.server != id);
+        self.edit(id).master = Some(master);
+        self.edit(id).recovery.demote();
+        self.forget_void_question(id);
+    }
+
+    pub(super) fn restart(
+        &mut self,
+        setup: &Setup,
+        id: Id,
+        how: Restart,
+        has_hold: bool,
+    ) -> Option<()> {
+        // A clean shutdown that loses its holds would hide the case of the lost notes.
+        need(has_hold || how != Restart::Clean || setup.has(Part::NotesInFile))?;
+        self.leave_master(id);
+        self.drop_replicas(id);
+        self.clients.withheld.retain(|it| it.server != id);
+        self.restart_recovery(setup, id, how);
+        let it = self.edit(id);
+        it.begin_history(None, 0);
+        it.unnoticed = [false; 3];
+        if !has_hold {
+            (it.hold, it.largest_token) = (None, 0);
+        }
+        self.doubt(setup, id);
+        Some(())
+    }
+
+    /// Drops the reports that are below the offset of each withheld reply.
+    pub(super) fn forget_reports(&mut self, id: Id, lowest: Option<u8>) {
+        let reports = self.at(id).last_reports;
+        let useful = reports.map(|report| report.filter(|_| lowest.is_some() && lowest <= report));
+        if useful != reports {
+            self.edit(id).last_reports = useful;
+        }
+    }
+
+    /// Drops the changes that no server can ask for, and the replication IDs that none has.
+    pub(super) fn forget_history(&mut self) {
+        for id in SERVERS {
+            let it = self.at(id);
+            let mut first_needed = it.offset;
+            let mut is_earlier_used = false;
+            for other in SERVERS.into_iter().filter(|other| *other != id).map(|it| self.at(it)) {
+                if let Link::Loading(snapshot) = other.link {
+                    first_needed = first_needed.min(snapshot.offset);
+                }
+                if other.history.is_some() && it.start <= other.offset {
+                    first_needed = first_needed.min(other.offset);
+                }
+                is_earlier_used |= it.earlier.is_some_and(|it| Some(it.0) == other.history);
+            }
+            if it.backlog.first().is_some_and(|change| change.0 <= first_needed) {
+                self.edit(id).backlog.retain(|change| first_needed < change.0);
+            }
+            if self.at(id).earlier.is_some() && !is_earlier_used {
+                self.edit(id).earlier = None;
+            }
+        }
+    }
+}

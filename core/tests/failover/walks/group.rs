@@ -1,0 +1,369 @@
+//! Three whole engines, replication between them, and the calls that the module makes.
+
+use super::clients::Clients;
+use super::{Flaw, Plan};
+use crate::server::{Command, Seen, Server, all_of};
+use redis_lock_core::{
+    Answer, BootTime, Bytes, Effect, Event, Memory, Message, Now, Recover, Settings, StoredTokens,
+    WallTime,
+};
+
+/// What one step of a master propagates. A replica applies it as a whole, like a transaction.
+#[derive(Clone)]
+struct Batch {
+    commands: Vec<Command>,
+    messages: Vec<Bytes>,
+}
+
+/// A place in a replication stream: the replication ID and the offset.
+type Place = (u64, u64);
+
+/// An RDB file.
+#[derive(Clone, Default)]
+pub struct Snapshot {
+    commands: Vec<Command>,
+    tokens: StoredTokens,
+    place: Option<Place>,
+}
+
+#[derive(Default)]
+pub enum Link {
+    #[default]
+    Down,
+    Loading(Snapshot),
+    Up,
+}
+
+#[derive(Default)]
+pub struct Node {
+    pub server: Server,
+    pub master: Option<usize>,
+    pub link: Link,
+    place: Option<Place>,
+    /// Where the stream of the earlier replication ID has ended.
+    earlier: Option<Place>,
+    /// The batches that lead up to `place`.
+    backlog: Vec<Batch>,
+    /// The latest report of each replica. It stays, because a connection can be half open.
+    reports: [Option<u64>; 3],
+    pub saved: Snapshot,
+    /// How long the machine had run when the walk began. Boot clocks have nothing in common.
+    uptime_ms: u64,
+    /// The time at which the latest replica came online.
+    pub joined_ms: u64,
+}
+
+impl Node {
+    fn offset(&self) -> u64 {
+        self.place.map_or(0, |it| it.1)
+    }
+
+    fn append(&mut self, batch: Batch) {
+        self.backlog.push(batch);
+        self.place = self.place.map(|(history, offset)| (history, offset + 1));
+    }
+
+    fn switch_history(&mut self, history: u64) {
+        (self.earlier, self.place) = (self.place, Some((history, self.offset())));
+    }
+
+    fn can_serve(&self, (history, offset): Place) -> bool {
+        let has = |it: Option<Place>| it.is_some_and(|it| it.0 == history && offset <= it.1);
+        (has(self.place) || has(self.earlier))
+            && self.offset() - offset <= self.backlog.len() as u64
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    Clean,
+    Crash,
+    LostDisk,
+}
+
+pub struct Group {
+    pub plan: Plan,
+    pub random: fastrand::Rng,
+    pub ms: u64,
+    pub nodes: [Node; 3],
+    /// The answers on their way, and the servers to which they go.
+    pub answers: Vec<(usize, Bytes)>,
+    pub clients: Clients,
+    /// How many pages after the first one masters have asked for.
+    pub later_pages: u64,
+}
+
+impl Group {
+    /// Returns three servers after their first start. The first one is the master.
+    pub fn new(plan: Plan, random: fastrand::Rng) -> Self {
+        let (nodes, answers, clients) = Default::default();
+        let mut group = Self { plan, random, ms: 0, nodes, answers, clients, later_pages: 0 };
+        for id in 0..3 {
+            group.nodes[id].master = (id > 0).then_some(0);
+            group.restart(id, Restart::LostDisk);
+        }
+        group
+    }
+
+    pub fn now(&self, id: usize) -> Now {
+        Now {
+            boot: BootTime::from_ns((self.nodes[id].uptime_ms + self.ms) * 1_000_000),
+            wall: WallTime::from_unix_ms(1_800_000_000_000 + self.ms),
+        }
+    }
+
+    pub fn is_master(&self, id: usize) -> bool {
+        self.nodes[id].master.is_none()
+    }
+
+    pub fn log(&self, line: std::fmt::Arguments<'_>) {
+        if self.plan.is_verbose {
+            println!("{:>6} ms: {line}", self.ms);
+        }
+    }
+
+    pub fn step(&mut self, id: usize, event: Event<'_>) -> redis_lock_core::Reply {
+        let now = self.now(id);
+        let (reply, effects) = self.nodes[id].server.step(now, event);
+        self.carry_out(id, effects);
+        reply
+    }
+
+    fn recover(&mut self, id: usize, event: Recover<'_>) {
+        self.step(id, Event::Recover(event));
+    }
+
+    fn carry_out(&mut self, id: usize, effects: Vec<Seen>) {
+        let mut messages = Vec::new();
+        for (key, effect) in effects {
+            match effect {
+                Effect::Message(bytes) => messages.push(bytes),
+                Effect::Answer(bytes) => {
+                    self.answers.extend(self.nodes[id].master.map(|master| (master, bytes)))
+                }
+                Effect::Reply { client, reply } => self.note_reply(client, &reply),
+                _ => self.log(format_args!("  {id}: {:?} {effect:?}", key.map(|it| it.1[0]))),
+            }
+        }
+        let node = &mut self.nodes[id];
+        let commands = std::mem::take(&mut node.server.sent);
+        if node.master.is_none() && commands.len() + messages.len() > 0 {
+            node.append(Batch { commands, messages });
+        }
+    }
+
+    /// Lets a master do what the module does before the event loop sleeps.
+    pub fn work(&mut self, id: usize, max_merged: usize) {
+        if !self.is_master(id) {
+            return;
+        }
+        let now = self.now(id);
+        self.report(id);
+        let server = &mut self.nodes[id].server;
+        server.turn(now);
+        let mut effects = all_of(|| server.time_out(now, 16));
+        effects.extend(all_of(|| server.expire(now, 16)));
+        effects.extend(all_of(|| server.grant_next(now)));
+        self.carry_out(id, effects);
+        if self.nodes[id].server.engine.has_to_talk(now.boot) {
+            let question = self.random.u128(..);
+            self.recover(id, Recover::Talk(question));
+            for _ in 0..max_merged {
+                let server = &self.nodes[id].server;
+                let Some(note) = server.engine.recovery().next_note().cloned() else { break };
+                self.recover(id, Recover::Merge(Some(server.at(note.db, &note.key))));
+            }
+        }
+        self.report(id);
+    }
+
+    pub fn report(&mut self, id: usize) {
+        let replicas: Vec<u64> = self.nodes[id].reports.into_iter().flatten().collect();
+        self.step(id, Event::Report { offset: self.nodes[id].offset(), replicas: &replicas });
+    }
+
+    /// Delivers an answer, which can arrive again if it `stays`.
+    pub fn deliver_answer(&mut self, index: usize, stays: bool) {
+        let (to, bytes) =
+            if stays { self.answers[index].clone() } else { self.answers.remove(index) };
+        let answer = Answer::decode(&bytes).expect("the answer is whole");
+        self.log(format_args!("{to} hears {:x}", answer.nonce));
+        self.recover(to, Recover::Answer(&answer));
+    }
+}
+
+/// Replication.
+impl Group {
+    /// Lets a replica take its next step: connect, load, or apply up to `max` batches and report.
+    pub fn replicate(&mut self, id: usize, max: usize) {
+        let Some(master) = self.nodes[id].master else { return };
+        match self.nodes[id].link {
+            Link::Down => self.connect(id, master),
+            Link::Loading(_) => self.load(id, true),
+            Link::Up => {
+                let behind = (self.nodes[master].offset() - self.nodes[id].offset()) as usize;
+                let backlog = &self.nodes[master].backlog;
+                for batch in backlog[backlog.len() - behind..][..behind.min(max)].to_vec() {
+                    self.apply(id, batch);
+                }
+                self.nodes[master].reports[id] = Some(self.nodes[id].offset());
+                if behind <= max {
+                    assert_eq!(self.holds(id), self.holds(master), "{id} differs from {master}");
+                }
+            }
+        }
+    }
+
+    /// Returns what a replica must have in common with its master.
+    fn holds(&self, id: usize) -> Vec<impl Ord + std::fmt::Debug> {
+        let server = &self.nodes[id].server;
+        let mut all = Vec::new();
+        for ((_, key), lock) in &server.keys {
+            for it in server.engine.lock(*lock).expect("each key has a lock").holds.iter() {
+                let terms = (it.mode(), it.stage() as u8, it.terms().cooldown);
+                let has_session = it.terms().session.is_some();
+                all.push((key[0], it.token, it.owner.to_vec(), terms, has_session));
+            }
+        }
+        all.sort();
+        all
+    }
+
+    fn apply(&mut self, id: usize, batch: Batch) {
+        self.log(format_args!("{id} applies a batch"));
+        self.execute(id, &batch.commands);
+        for bytes in &batch.messages {
+            let message = Message::decode(bytes).expect("the message is whole");
+            self.log(format_args!("{id} gets {message:x?}"));
+            self.later_pages += u64::from(matches!(message, Message::Tell { page: 1.., .. }));
+            self.recover(id, Recover::Message(&message));
+        }
+        self.nodes[id].append(batch);
+    }
+
+    fn execute(&mut self, id: usize, commands: &[Command]) {
+        let now = self.now(id);
+        let server = &mut self.nodes[id].server;
+        commands.iter().for_each(|it| drop(server.execute(now, it.clone())));
+        all_of(|| server.reclaim(now, 64));
+        server.sent.clear();
+    }
+
+    pub fn snapshot(&self, id: usize) -> Snapshot {
+        let Node { server, place, .. } = &self.nodes[id];
+        let tokens = server.engine.tokens().stored();
+        Snapshot { commands: server.dump(self.now(id)), tokens, place: *place }
+    }
+
+    fn connect(&mut self, id: usize, master: usize) {
+        let source = &self.nodes[master];
+        let is_ready = source.master.is_none() || matches!(source.link, Link::Up);
+        let Some((history, _)) = source.place.filter(|_| is_ready) else { return };
+        let Some(place) = self.nodes[id].place.filter(|it| source.can_serve(*it)) else {
+            self.log(format_args!("{id} begins to load from {master}"));
+            self.nodes[id].link = Link::Loading(self.snapshot(master));
+            return;
+        };
+        self.log(format_args!("{id} continues {master}"));
+        if place.0 != history {
+            self.nodes[id].switch_history(history);
+            self.drop_replicas(id);
+        }
+        self.come_online(id, master);
+    }
+
+    /// Replaces the data of a replica. A load that is not `whole` fails, and leaves no data.
+    pub fn load(&mut self, id: usize, is_whole: bool) {
+        let node = &mut self.nodes[id];
+        let (Link::Loading(snapshot), Some(master)) = (std::mem::take(&mut node.link), node.master)
+        else {
+            return;
+        };
+        (node.place, node.earlier, node.backlog) = Default::default();
+        self.log(format_args!("{id} loads: {is_whole}"));
+        self.drop_replicas(id);
+        if self.plan.flaw != Some(Flaw::NoNotes) {
+            let nonce = self.random.u64(..);
+            self.recover(id, Recover::Keep(nonce));
+        }
+        self.execute(id, &[Command::Flush(None)]);
+        if is_whole {
+            self.read(id, &snapshot);
+            self.come_online(id, master);
+        }
+    }
+
+    fn read(&mut self, id: usize, snapshot: &Snapshot) {
+        self.step(id, Event::LoadTokens(snapshot.tokens));
+        self.execute(id, &snapshot.commands);
+        self.nodes[id].place = snapshot.place;
+    }
+
+    fn come_online(&mut self, id: usize, master: usize) {
+        self.nodes[id].link = Link::Up;
+        self.nodes[master].joined_ms = self.ms;
+        self.nodes[master].reports[id].get_or_insert(0);
+        if self.plan.flaw != Some(Flaw::NoDoubtAtJoin) || self.ms < 1_000 {
+            self.recover(master, Recover::ReplicaOnline);
+        }
+    }
+
+    fn drop_replicas(&mut self, id: usize) {
+        let replicas = self.nodes.iter_mut().filter(|it| it.master == Some(id));
+        replicas.for_each(|it| it.link = Link::Down);
+        self.nodes[id].reports = [None; 3];
+    }
+
+    pub fn promote(&mut self, id: usize) {
+        if self.nodes[id].master.take().is_some() {
+            self.log(format_args!("{id} is promoted"));
+            self.nodes[id].link = Link::Down;
+            self.nodes[id].switch_history(self.random.u64(..));
+            self.drop_replicas(id);
+            self.step(id, Event::Promoted { old_master_until: None });
+        }
+    }
+
+    pub fn follow(&mut self, id: usize, master: usize) {
+        if id != master && self.nodes[id].master != Some(master) {
+            self.log(format_args!("{id} is sent to {master}"));
+            self.nodes[id].link = Link::Down;
+            if self.nodes[id].master.replace(master).is_none() {
+                self.step(id, Event::Demoted);
+            }
+        }
+    }
+
+    /// Starts a server again with the snapshot that it has `saved`, however old that is.
+    pub fn restart(&mut self, id: usize, how: Restart) {
+        self.log(format_args!("{id} restarts: {how:?}"));
+        let nonce = self.random.u64(..);
+        let memory = (how == Restart::Clean).then(|| {
+            self.recover(id, Recover::Keep(!nonce));
+            let file = self.nodes[id].server.engine.recovery().memory(self.now(id).boot).encode();
+            Memory::decode(&file).expect("the file is whole")
+        });
+        self.drop_replicas(id);
+        self.clients.lose_server(id);
+        let Node { master, saved, .. } = std::mem::take(&mut self.nodes[id]);
+        let is_new = how == Restart::LostDisk;
+        let saved = if is_new { Snapshot::default() } else { saved };
+        let uptime_ms = self.random.u64(..1_000_000);
+        self.nodes[id] = Node { master, saved: saved.clone(), uptime_ms, ..Node::default() };
+
+        let Plan { max_ttl, replicate_queue, flaw, .. } = self.plan;
+        let settings =
+            Settings { confirm_grants: true, max_ttl, replicate_queue, ..Settings::default() };
+        self.step(id, Event::Configure(settings));
+        self.recover(id, Recover::Start { memory: memory.as_ref(), is_new, nonce });
+        if flaw == Some(Flaw::NoGap) && how == Restart::Crash {
+            self.recover(id, Recover::Reset(nonce));
+        }
+        self.read(id, &saved);
+        self.recover(id, Recover::FilesLoaded);
+        if master.is_none() {
+            self.nodes[id].switch_history(self.random.u64(..));
+            self.step(id, Event::Started);
+        }
+    }
+}
