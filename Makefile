@@ -166,7 +166,14 @@ test-model: setup ## Search long sequences of failovers for locks with two holde
 export SEED TRIALS MINUTES
 
 test-faults: setup ## Kill, pause and disconnect servers under load (CAMPAIGN= SEED= TRIALS= MINUTES=)
-	@cargo test --locked --test faults -- --nocapture --test-threads=16 $(CAMPAIGN)
+	@skip=
+	if git cat-file -e 'dd86a03^{commit}' 2>/dev/null; then
+	  scripts/released dd86a03
+	else
+	  echo "Skipping the tests with mixed versions: the released module is built from the git history, which this folder lacks."
+	  skip="--skip mixed_versions"
+	fi
+	cargo test --locked --test faults -- --nocapture --test-threads=16 $$skip $(CAMPAIGN)
 
 test-valgrind: ## Search for memory errors with valgrind (10 minutes; TESTS="guard:: waiting::")
 	@scripts/setup valgrind

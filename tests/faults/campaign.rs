@@ -64,8 +64,13 @@ impl Campaign {
     /// Chooses a random fault, and records it for the output of the test.
     pub fn choose<F: Copy + std::fmt::Debug>(&mut self, faults: &[F]) -> F {
         let fault = faults[self.random.usize(..faults.len())];
-        self.faults.push((time(), format!("{fault:?}")));
+        self.record(fault);
         fault
+    }
+
+    /// Records a fault for the output of the test.
+    pub fn record(&mut self, fault: impl std::fmt::Debug) {
+        self.faults.push((time(), format!("{fault:?}")));
     }
 
     /// Returns a random duration of at most `max_ms` milliseconds.

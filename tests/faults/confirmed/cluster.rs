@@ -1,10 +1,10 @@
 //! A cluster of three shards, each with a master and two replicas.
 
 use super::{
-    Deployment, Fault, Hosts, ON, expect_one_holder, expect_two_holders, network, pass_outage,
+    Deployment, Fault, Hosts, Setup, expect_one_holder, expect_two_holders, network, pass_outage,
 };
 use crate::campaign::Campaign;
-use crate::clients::{Habits, lock};
+use crate::clients::{Clients, Habits, lock};
 use crate::cluster::{FAILOVER_TIMEOUT, await_health, create, is_master, slots_by_port};
 use crate::history::Rule;
 use crate::support::eventually::within;
@@ -27,8 +27,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(settings: &[&str]) -> Self {
-        let hosts = Hosts::start(3 * SHARDS, &[&SETTINGS, settings].concat());
+    fn start(setup: Setup) -> Self {
+        let hosts = Hosts::start(3 * SHARDS, setup, &SETTINGS);
         let gates: Vec<u16> = hosts.gates.iter().map(|gate| gate.port).collect();
         create(&gates, 2);
         let cluster = Self { hosts };
@@ -107,7 +107,7 @@ impl Deployment for Cluster {
         &mut self.hosts
     }
 
-    fn fail(&mut self, campaign: &mut Campaign) {
+    fn fail(&mut self, campaign: &mut Campaign, _: &Clients) {
         let mut shards = self.shards();
         shards.retain(|(slots, _)| !self.locks_in(slots).is_empty());
         let (slots, master) = &shards[campaign.random.usize(..shards.len())];
@@ -146,11 +146,11 @@ impl Deployment for Cluster {
 #[test]
 fn with_confirmed_grants_no_cluster_failover_gives_a_lock_to_two_clients() {
     let campaign = Campaign::start(1);
-    expect_one_holder(Cluster::start(&ON), campaign, &Rule::OF_FAILOVERS);
+    expect_one_holder(Cluster::start(Setup::WithAof), campaign, &Rule::OF_FAILOVERS);
 }
 
 #[test]
 #[ignore = "takes a minute: make test-faults CAMPAIGN='--ignored cluster'"]
 fn without_confirmed_grants_a_cluster_failover_gives_a_lock_to_two_clients() {
-    expect_two_holders(Cluster::start(&[]), Campaign::start(6));
+    expect_two_holders(Cluster::start(Setup::Control), Campaign::start(6));
 }

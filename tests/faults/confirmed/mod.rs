@@ -2,6 +2,7 @@
 //! grants locks.
 
 mod cluster;
+mod everyday;
 mod network;
 mod script;
 mod sentinel;
@@ -9,32 +10,63 @@ mod sentinel;
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
 use crate::history::{Grant, Rule, time};
-use crate::support::{Server, pass};
+use crate::support::server::module;
+use crate::support::{Client, Release, Server, eventually, pass};
 use network::{Gate, Network};
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// With a short maximum ttl, a server is not in doubt for long.
 const SETTINGS: [&str; 5] = [
-    "appendonly yes",
     "redislock.max-ttl-ms 1000",
     "redislock.replicate-queue yes",
     "repl-diskless-sync-delay 0",
     "repl-ping-replica-period 1",
+    // A master that stops waits so long for a replica that is cut off.
+    "shutdown-timeout 1",
 ];
 
 /// Many clients still hold a lock when a server fails.
 const HABITS: Habits =
     Habits { ttl_ms: 1_000, max_hold_ms: 1_200, long_holds: 3, has_sessions: true, ..USUAL };
 
-const ON: [&str; 1] = ["redislock.confirm-grants yes"];
+/// The file by which a server knows that it is not new.
+const COMPLETE: &str = "redislock.complete";
+
+/// How the servers are set up.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Setup {
+    /// Without confirmed grants.
+    Control,
+    WithAof,
+    WithoutAof,
+    /// Every other start loads the released module, which needs an AOF. The names of these tests
+    /// contain `mixed_versions`, so that `make test-faults` can skip them without the git history.
+    MixedVersions,
+}
+
+impl Setup {
+    fn settings(self) -> &'static [&'static str] {
+        match self {
+            Self::Control => &["appendonly yes"],
+            Self::WithoutAof => &["redislock.confirm-grants yes"],
+            Self::WithAof | Self::MixedVersions => {
+                &["appendonly yes", "redislock.confirm-grants yes"]
+            }
+        }
+    }
+}
 
 /// What happens to a host, such as that of the master before a replica replaces it.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
+    /// The server shuts down cleanly.
+    Stops,
     Dies,
-    LosesItsData,
+    LosesItsDisk,
     Freezes,
     /// The host loses its links to the other hosts, but not to its clients.
     IsCutOff,
@@ -55,6 +87,13 @@ struct Hosts {
     network: Network,
     states: Vec<State>,
     failovers: Vec<Failover>,
+    setup: Setup,
+    /// Has a link to the module of each host.
+    modules: TempDir,
+    starts: usize,
+    /// The latest time at which each host has started without the file [`COMPLETE`].
+    new_at: Vec<Duration>,
+    longest_lease: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -77,11 +116,21 @@ struct Failover {
 }
 
 impl Hosts {
-    fn start(count: usize, settings: &[&str]) -> Self {
-        let network = Network::default();
-        let (mut servers, mut gates) = (Vec::new(), Vec::new());
+    fn start(count: usize, setup: Setup, settings: &[&str]) -> Self {
+        let mut hosts = Self {
+            servers: Vec::new(),
+            gates: Vec::new(),
+            network: Network::default(),
+            states: vec![State::Runs; count],
+            failovers: Vec::new(),
+            setup,
+            modules: tempfile::tempdir().expect("a directory for temporary files"),
+            starts: 0,
+            new_at: Vec::new(),
+            longest_lease: Duration::ZERO,
+        };
         for host in 0..count {
-            let (gate, bus) = (network.open_gate(host), network.open_gate(host));
+            let (gate, bus) = (hosts.network.open_gate(host), hosts.network.open_gate(host));
             let place = [
                 network::source(host),
                 "replica-announce-ip 127.0.0.1".to_owned(),
@@ -91,13 +140,32 @@ impl Hosts {
                 format!("cluster-announce-bus-port {}", bus.port),
             ];
             let place = place.each_ref().map(String::as_str);
-            let server = Server::with(&[&SETTINGS, settings, &place].concat());
+            let settings = [&SETTINGS, setup.settings(), settings, &place].concat();
+            let server = Server::with_module(hosts.install(host), &settings);
             bus.lead_to(server.port() + 10_000);
             gate.lead_to(server.port());
-            servers.push(server);
-            gates.push(gate);
+            hosts.servers.push(server);
+            hosts.gates.push(gate);
+            hosts.new_at.push(time());
         }
-        Self { servers, gates, network, states: vec![State::Runs; count], failovers: Vec::new() }
+        let max_ttl = hosts.servers[0].client().texts("CONFIG GET redislock.max-ttl-ms");
+        let max_ttl = Duration::from_millis(max_ttl[1].parse().expect("a number"));
+        Self { longest_lease: max_ttl + Duration::from_secs(2), ..hosts }
+    }
+
+    fn is_next_start_released(&self) -> bool {
+        self.setup == Setup::MixedVersions && self.starts.is_multiple_of(2)
+    }
+
+    /// Chooses the module for the next start of a host. Returns the path of its link.
+    fn install(&mut self, host: usize) -> PathBuf {
+        let module =
+            if self.is_next_start_released() { Release::SECOND.module() } else { module() };
+        self.starts += 1;
+        let link = self.modules.path().join(format!("{host}.so"));
+        fs::remove_file(&link).ok();
+        std::os::unix::fs::symlink(module, &link).expect("our own folder");
+        link
     }
 
     /// Sends a command. Ignores errors, and does not wait for a server that cannot answer.
@@ -114,14 +182,29 @@ impl Hosts {
         self.states[host] = State::Frozen;
     }
 
-    /// Kills a server with SIGKILL, and deletes its data unless it `keeps_data`.
-    fn kill(&mut self, host: usize, keeps_data: bool) {
+    /// Shuts a server down cleanly.
+    fn stop(&mut self, host: usize) {
+        self.heal_server(host);
+        // A server refuses to exit while it writes its first AOF.
+        eventually("the server shuts down", || {
+            let Some(mut client) = Client::try_connect(self.servers[host].port()) else {
+                return Some(());
+            };
+            client.try_call(&["SHUTDOWN"]).is_err_and(|it| it.is_io_error()).then_some(())
+        });
+        self.servers[host].wait_for_end();
+        self.states[host] = State::Dead;
+    }
+
+    /// Kills a server with SIGKILL, and deletes the files that it has written unless it `keeps_disk`.
+    fn kill(&mut self, host: usize, keeps_disk: bool) {
         self.servers[host].kill();
         self.states[host] = State::Dead;
-        if !keeps_data {
+        if !keeps_disk {
             let folder = self.servers[host].directory();
             fs::remove_dir_all(folder.join("appendonlydir")).ok();
             fs::remove_file(folder.join("dump.rdb")).ok();
+            fs::remove_file(folder.join(COMPLETE)).ok();
         }
     }
 
@@ -135,8 +218,9 @@ impl Hosts {
 
     fn inject(&mut self, fault: Fault, host: usize) {
         match fault {
+            Fault::Stops => self.stop(host),
             Fault::Dies => self.kill(host, true),
-            Fault::LosesItsData => self.kill(host, false),
+            Fault::LosesItsDisk => self.kill(host, false),
             Fault::Freezes => self.freeze(host),
             Fault::IsCutOff => self.isolate(host, (false, false)),
             Fault::IsDeaf => self.isolate(host, (true, false)),
@@ -157,11 +241,12 @@ impl Hosts {
         use Fault::*;
         let is_double = campaign.random.u8(..3) == 0;
         if is_double {
-            let fault = campaign.choose(&[Dies, LosesItsData, Freezes]);
+            let fault = campaign.choose(&[Stops, Dies, LosesItsDisk, Freezes]);
             self.inject(fault, replica);
             pass(campaign.up_to(500));
         }
-        let all = [Dies, LosesItsData, Freezes, IsCutOff, IsDeaf, IsMute, FalseAlarm, Planned];
+        let all =
+            [Stops, Dies, LosesItsDisk, Freezes, IsCutOff, IsDeaf, IsMute, FalseAlarm, Planned];
         let fault = campaign.choose(&all);
         let name =
             format!("{fault:?}{}", if is_double { " after a fault of a replica" } else { "" });
@@ -178,11 +263,44 @@ impl Hosts {
     /// Starts a killed server again, and lets a frozen one continue.
     fn heal_server(&mut self, host: usize) {
         match std::mem::take(&mut self.states[host]) {
-            // Sentinel changes redis.conf.
-            State::Dead => assert_eq!(self.servers[host].start_on_file_or_end(), None),
+            State::Dead => self.start_again(host),
             State::Frozen => self.servers[host].signal("CONT"),
             State::Runs => {}
         }
+    }
+
+    fn start_again(&mut self, host: usize) {
+        let is_new = self.setup != Setup::Control
+            && !self.is_next_start_released()
+            && !self.servers[host].directory().join(COMPLETE).exists();
+        if is_new {
+            self.avoid_three_new_servers(host);
+        }
+        self.install(host);
+        // Sentinel changes redis.conf.
+        assert_eq!(self.servers[host].start_on_file_or_end(), None);
+        if is_new {
+            self.new_at[host] = time();
+        }
+    }
+
+    /// Three servers that are new within the longest lease look like a first start, which the
+    /// promise leaves out. So the third one starts later, unless another one has lost its gap.
+    fn avoid_three_new_servers(&self, host: usize) {
+        let is_new = |&other: &usize| {
+            other != host
+                && time() < self.new_at[other] + self.longest_lease
+                && (self.states[other] != State::Runs || self.has_gap(other))
+        };
+        eventually("at most one other server is new", || {
+            ((0..self.servers.len()).filter(is_new).count() < 2).then_some(())
+        });
+    }
+
+    /// Returns whether a server may have forgotten a lease. The released module does not tell.
+    fn has_gap(&self, host: usize) -> bool {
+        let info = self.servers[host].client().text("INFO redislock");
+        info.lines().any(|it| it.strip_prefix("redislock_gap_left_ms:").is_some_and(|ms| ms != "0"))
     }
 
     /// Ends all faults.
@@ -240,7 +358,7 @@ trait Deployment {
     fn hosts(&mut self) -> &mut Hosts;
 
     /// Injects faults, then repairs everything.
-    fn fail(&mut self, campaign: &mut Campaign);
+    fn fail(&mut self, campaign: &mut Campaign, clients: &Clients);
 }
 
 /// Returns the grants that the clients received while servers failed.
@@ -257,7 +375,7 @@ fn run<D: Deployment>(
     clients.await_grants();
     while campaign.next_trial() {
         pass(campaign.up_to(300));
-        deployment.fail(campaign);
+        deployment.fail(campaign, &clients);
         clients.await_grants();
     }
     let grants = clients.stop();

@@ -1,9 +1,10 @@
 //! One master and two replicas. A script promotes a replica, at a good or at a bad time.
 
 use super::{
-    Deployment, Fault, HABITS, Hosts, ON, expect_one_holder, expect_two_holders, pass_outage,
+    Deployment, Fault, HABITS, Hosts, Setup, expect_one_holder, expect_two_holders, pass_outage,
 };
 use crate::campaign::Campaign;
+use crate::clients::Clients;
 use crate::history::Rule;
 use crate::support::{eventually, pass};
 
@@ -16,8 +17,10 @@ enum Step {
     Lead(usize),
     Promote(usize),
     Follow(usize, usize),
+    /// Shuts a server down cleanly, and starts it again.
     Restart(usize),
-    LoseData(usize),
+    Crash(usize),
+    LoseDisk(usize),
     Freeze(usize),
     Thaw(usize),
     Cut(usize, usize),
@@ -30,8 +33,8 @@ struct Trio {
 }
 
 impl Trio {
-    fn start(settings: &[&str]) -> Self {
-        let trio = Self { hosts: Hosts::start(HOSTS, settings), master: 0 };
+    fn start(setup: Setup) -> Self {
+        let trio = Self { hosts: Hosts::start(HOSTS, setup, &[]), master: 0 };
         trio.follow(1, 0);
         trio.follow(2, 0);
         trio.await_links();
@@ -67,8 +70,12 @@ impl Trio {
             }
             Step::Promote(host) => self.promote(host),
             Step::Follow(replica, master) => self.follow(replica, master),
-            Step::Restart(host) | Step::LoseData(host) => {
-                self.hosts.kill(host, matches!(step, Step::Restart(_)));
+            Step::Restart(host) => {
+                self.hosts.stop(host);
+                self.hosts.heal_server(host);
+            }
+            Step::Crash(host) | Step::LoseDisk(host) => {
+                self.hosts.kill(host, matches!(step, Step::Crash(_)));
                 self.hosts.heal_server(host);
             }
             Step::Freeze(host) => self.hosts.freeze(host),
@@ -79,6 +86,8 @@ impl Trio {
     }
 
     fn cause_chaos(&mut self, campaign: &mut Campaign) {
+        // A server starts in the role that it had at its latest CONFIG REWRITE.
+        self.hosts.order(campaign.random.usize(..HOSTS), "CONFIG REWRITE");
         // Most rules matter only if one of the replicas has missed some grants.
         let replica = self.replicas()[campaign.random.usize(..2)];
         let mut steps = vec![Step::Cut(self.master, replica)];
@@ -97,7 +106,10 @@ impl Trio {
                 Step::Follow(one, other),
                 Step::Follow(one, other),
                 Step::Restart(one),
-                Step::LoseData(one),
+                Step::Restart(one),
+                Step::Crash(one),
+                Step::Crash(one),
+                Step::LoseDisk(one),
                 Step::Freeze(one),
                 Step::Thaw(one),
                 Step::Cut(one, other),
@@ -146,7 +158,7 @@ impl Deployment for Failovers {
         &mut self.0.hosts
     }
 
-    fn fail(&mut self, campaign: &mut Campaign) {
+    fn fail(&mut self, campaign: &mut Campaign, _: &Clients) {
         self.0.fail_over(campaign);
         self.0.repair(campaign);
     }
@@ -160,7 +172,7 @@ impl Deployment for Chaos {
         &mut self.0.hosts
     }
 
-    fn fail(&mut self, campaign: &mut Campaign) {
+    fn fail(&mut self, campaign: &mut Campaign, _: &Clients) {
         self.0.cause_chaos(campaign);
         self.0.hosts.heal();
         self.0.promote(campaign.random.usize(..HOSTS));
@@ -171,16 +183,33 @@ impl Deployment for Chaos {
 #[test]
 fn with_confirmed_grants_no_failover_gives_a_lock_to_two_clients() {
     let campaign = Campaign::start(4);
-    expect_one_holder(Failovers(Trio::start(&ON)), campaign, &Rule::OF_FAILOVERS);
+    expect_one_holder(Failovers(Trio::start(Setup::WithAof)), campaign, &Rule::OF_FAILOVERS);
 }
 
 #[test]
 fn with_confirmed_grants_no_chaos_gives_a_lock_to_two_clients() {
     let campaign = Campaign::start(3);
-    expect_one_holder(Chaos(Trio::start(&ON)), campaign, &[Rule::OneHolder]);
+    expect_one_holder(Chaos(Trio::start(Setup::WithAof)), campaign, &[Rule::OneHolder]);
+}
+
+#[test]
+fn without_an_aof_no_chaos_gives_a_lock_to_two_clients() {
+    let campaign = Campaign::start(3);
+    expect_one_holder(Chaos(Trio::start(Setup::WithoutAof)), campaign, &[Rule::OneHolder]);
+}
+
+#[test]
+fn in_mixed_versions_no_chaos_gives_a_lock_to_two_clients() {
+    let campaign = Campaign::start(3);
+    expect_one_holder(Chaos(Trio::start(Setup::MixedVersions)), campaign, &[Rule::OneHolder]);
+}
+
+#[test]
+fn without_confirmed_grants_chaos_gives_a_lock_to_two_clients() {
+    expect_two_holders(Chaos(Trio::start(Setup::Control)), Campaign::start(8));
 }
 
 #[test]
 fn without_confirmed_grants_a_failover_gives_a_lock_to_two_clients() {
-    expect_two_holders(Failovers(Trio::start(&[])), Campaign::start(6));
+    expect_two_holders(Failovers(Trio::start(Setup::Control)), Campaign::start(6));
 }

@@ -1,9 +1,10 @@
 //! One master, two replicas and three sentinels, which promote a replica if the master fails.
 
 use super::{
-    Deployment, Fault, HABITS, Hosts, ON, expect_one_holder, expect_two_holders, pass_outage,
+    Deployment, Fault, HABITS, Hosts, Setup, expect_one_holder, expect_two_holders, pass_outage,
 };
 use crate::campaign::Campaign;
+use crate::clients::Clients;
 use crate::history::Rule;
 use crate::support::eventually::within;
 use crate::support::sentinel::{MASTER, fact_of, master_of};
@@ -16,14 +17,14 @@ const HOSTS: usize = 3;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Sentinel `n` runs on host `n`, next to a server.
-struct Watched {
-    hosts: Hosts,
+pub(super) struct Watched {
+    pub(super) hosts: Hosts,
     sentinels: Vec<Sentinel>,
 }
 
 impl Watched {
-    fn start(settings: &[&str]) -> Self {
-        let hosts = Hosts::start(HOSTS, settings);
+    pub(super) fn start(setup: Setup, settings: &[&str]) -> Self {
+        let hosts = Hosts::start(HOSTS, setup, settings);
         let master = hosts.gates[0].port;
         for replica in 1..HOSTS {
             hosts.order(replica, &format!("REPLICAOF 127.0.0.1 {master}"));
@@ -61,7 +62,7 @@ impl Watched {
     }
 
     /// Waits until the sentinels can replace the master, and returns it.
-    fn await_health(&self) -> usize {
+    pub(super) fn await_health(&self) -> usize {
         let knows_all = |sentinel: &Sentinel| {
             let facts = [("flags", "master"), ("num-slaves", "2"), ("num-other-sentinels", "2")];
             let mut client = sentinel.client();
@@ -78,18 +79,9 @@ impl Watched {
     fn sentinel(&self, campaign: &mut Campaign) -> Client {
         self.sentinels[campaign.random.usize(..HOSTS)].client()
     }
-}
 
-impl Deployment for Watched {
-    fn hosts(&mut self) -> &mut Hosts {
-        &mut self.hosts
-    }
-
-    fn fail(&mut self, campaign: &mut Campaign) {
-        let old = self.await_health();
-        let replica = (old + campaign.random.usize(1..HOSTS)) % HOSTS;
-        let locks = (0..HABITS.keys).collect();
-        let fault = self.hosts.strike(old, replica, locks, campaign);
+    /// Waits until a sentinel has replaced the master `old`, which has suffered `fault`.
+    pub(super) fn replace(&self, old: usize, fault: Fault, campaign: &mut Campaign) {
         if let Fault::Planned = fault {
             // Without this pause, the old master still feeds the other replica for a moment.
             self.hosts.order(old, "CLIENT PAUSE 5000 WRITE");
@@ -104,6 +96,20 @@ impl Deployment for Watched {
                 known.any(|port| port != Some(self.hosts.gates[old].port)).then_some(())
             })
         });
+    }
+}
+
+impl Deployment for Watched {
+    fn hosts(&mut self) -> &mut Hosts {
+        &mut self.hosts
+    }
+
+    fn fail(&mut self, campaign: &mut Campaign, _: &Clients) {
+        let old = self.await_health();
+        let replica = (old + campaign.random.usize(1..HOSTS)) % HOSTS;
+        let locks = (0..HABITS.keys).collect();
+        let fault = self.hosts.strike(old, replica, locks, campaign);
+        self.replace(old, fault, campaign);
         // Sometimes, the old master returns before the other replica follows the new one.
         pass_outage(campaign);
         self.hosts.heal();
@@ -114,10 +120,10 @@ impl Deployment for Watched {
 #[test]
 fn with_confirmed_grants_sentinel_gives_no_lock_to_two_clients() {
     let campaign = Campaign::start(1);
-    expect_one_holder(Watched::start(&ON), campaign, &Rule::OF_FAILOVERS);
+    expect_one_holder(Watched::start(Setup::WithAof, &[]), campaign, &Rule::OF_FAILOVERS);
 }
 
 #[test]
 fn without_confirmed_grants_sentinel_gives_a_lock_to_two_clients() {
-    expect_two_holders(Watched::start(&[]), Campaign::start(2));
+    expect_two_holders(Watched::start(Setup::Control, &[]), Campaign::start(2));
 }
