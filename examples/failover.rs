@@ -27,10 +27,8 @@ const LEASE_MS: u64 = 10_000;
 
 const SERVER: &str = "\
 save \"\"
-appendonly yes
-repl-diskless-sync-delay 0
 redislock.confirm-grants yes
-redislock.max-ttl-ms 60000
+repl-diskless-sync-delay 0
 ";
 
 const SENTINEL: &str = "\
@@ -83,12 +81,6 @@ fn run() -> Result<bool, Box<dyn Error>> {
     wait(|| {
         ask(first, "INFO replication").is_some_and(|it| it.matches("state=online").count() == 2)
     })?;
-    for port in first..first + 3 {
-        // After the first start, the servers would wait for leases that may have been forgotten.
-        for value in ["no", "yes"] {
-            ask(port, &format!("CONFIG SET redislock.confirm-grants {value}"));
-        }
-    }
     let sentinels: Vec<u16> = (first + 3..first + 6).collect();
     for &port in &sentinels {
         let conf = format!("sentinel monitor demo 127.0.0.1 {first} 2\n{SENTINEL}");

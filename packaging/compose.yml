@@ -1,5 +1,6 @@
 # One master, two replicas and three sentinels with confirmed grants, to try on one machine. It needs the image
-# redis-lock. After each start of all servers, the first lock takes a minute.
+# redis-lock. If two servers crash at once, no lock is granted for redislock.max-ttl-ms (a day by default), so set that
+# to the longest lease that you need.
 #
 #   docker compose -f compose.yml up -d
 #   docker compose -f compose.yml exec sentinel-1 redis-lock run report -- date
@@ -21,7 +22,7 @@ x-server: &server
       replica-announce-ip $$ADDRESS
       protected-mode no
       redislock.confirm-grants yes
-      redislock.max-ttl-ms 60000
+      repl-diskless-sync-delay 0
       $${MASTER:+replicaof $$MASTER 6379}
       END
       exec redis-server redis.conf
