@@ -2,7 +2,7 @@
 //!
 //! The folders `1` and `2` contain files that the first and the second release have written. No
 //! test changes them, because they must stay exactly as users have them. Only the tests in
-//! `upgrade` run a released module.
+//! `upgrade` and `upgrade_steps` run a released module.
 
 /// Turns functions that take a `Release` into one test for each release.
 macro_rules! for_each_release {
@@ -28,3 +28,4 @@ mod kinds;
 mod stored;
 mod stream;
 mod upgrade;
+mod upgrade_steps;
