@@ -64,8 +64,10 @@ impl Watched {
     /// Waits until the sentinels can replace the master, and returns it.
     pub(super) fn await_health(&self) -> usize {
         let knows_all = |sentinel: &Sentinel| {
-            let facts = [("flags", "master"), ("num-slaves", "2"), ("num-other-sentinels", "2")];
+            let facts = [("flags", "master"), ("num-other-sentinels", "2")];
             let mut client = sentinel.client();
+            // A sentinel also counts each tool that it has ever seen following the master.
+            fact_of(&mut client, "num-slaves")?.parse().ok().filter(|count: &u8| *count >= 2)?;
             let mut is_known = |(name, value)| fact_of(&mut client, name).as_deref() == Some(value);
             facts.into_iter().all(&mut is_known).then_some(())
         };
