@@ -201,7 +201,7 @@ bench-contention: module ## Compare ways to wait for one lock, and for two (4 mi
 bench-quorum: module ## Compare a lock on several servers with the crate rslock (1 minute)
 	@cargo run --release --locked -q -p redis-lock-bench --bin quorum -- $(ARGS) "$$REDIS_SERVER"
 
-bench-confirmed: module ## Measure confirmed grants and failovers, beside WAIT and etcd (6 minutes)
+bench-confirmed: module ## Measure confirmed grants and everyday events, beside WAIT and etcd (6 minutes)
 	@cargo run --release --locked -q -p redis-lock-bench --bin confirmed -- $(ARGS) "$$REDIS_SERVER"
 
 bench-positions: module ## Measure the memory of waiters with QUEUE, and pauses when many leave (1 minute)

@@ -1,13 +1,15 @@
 // Command etcd uses mutexes of an etcd cluster, for `make bench-confirmed`.
 //
 //	etcd ENDPOINTS turns CLIENTS MILLISECONDS
-//	etcd ENDPOINTS failover PID PID PID
+//	etcd ENDPOINTS probe
+//	etcd ENDPOINTS leader
 //
 // With `turns`, each client locks and unlocks a mutex of its own again and again. The program prints one line for each
 // turn: the microseconds until Lock had returned, and until Unlock had returned.
 //
-// With `failover`, it kills the leader, and prints the microseconds until a client has locked a mutex again. The process
-// IDs have the order of the endpoints.
+// With `probe`, it asks for a new mutex every ten milliseconds, and prints an empty line for each one that it gets.
+//
+// With `leader`, it waits until all members answer, and prints the index of the leader's endpoint.
 package main
 
 import (
@@ -15,11 +17,9 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,9 +37,12 @@ func main() {
 		check(err)
 		numbers = append(numbers, number)
 	}
-	if os.Args[2] == "failover" {
-		failOver(endpoints, numbers)
-	} else {
+	switch os.Args[2] {
+	case "probe":
+		probe(endpoints)
+	case "leader":
+		fmt.Println(leader(endpoints))
+	default:
 		takeTurns(endpoints, numbers[0], time.Duration(numbers[1])*time.Millisecond)
 	}
 }
@@ -74,41 +77,40 @@ func takeTurns(endpoints []string, clients int, duration time.Duration) {
 	}
 }
 
-func failOver(endpoints []string, processes []int) {
+// probe runs for at most ten minutes. A request to a dead leader gets no reply, so no request waits for another one.
+func probe(endpoints []string) {
 	session := open(endpoints)
-	mutex := concurrency.NewMutex(session, "lock")
-	check(mutex.Lock(background))
-	check(mutex.Unlock(background))
-	check(syscall.Kill(processes[leader(session.Client(), endpoints)], syscall.SIGKILL))
-	killed := time.Now()
-	// A request that was sent to the dead leader gets no reply, so send a new one every ten milliseconds.
-	locked := make(chan time.Duration, 1)
-	for time.Since(killed) < time.Minute {
+	for i := 0; i < 60000; i++ {
+		name := fmt.Sprintf("lock:%d", i)
 		go func() {
-			if concurrency.NewMutex(session, "lock").Lock(background) == nil {
-				select {
-				case locked <- time.Since(killed):
-				default:
-				}
+			if concurrency.NewMutex(session, name).Lock(background) == nil {
+				fmt.Println()
 			}
 		}()
-		select {
-		case after := <-locked:
-			fmt.Println(after.Microseconds())
-			return
-		case <-time.After(10 * time.Millisecond):
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func leader(endpoints []string) int {
+	client := open(endpoints).Client()
+	for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(10 * time.Millisecond) {
+		found, followers := -1, 0
+		for i, endpoint := range endpoints {
+			limited, cancel := context.WithTimeout(background, time.Second)
+			status, err := client.Status(limited, endpoint)
+			cancel()
+			if err == nil && status.Leader == status.Header.MemberId {
+				found = i
+			} else if err == nil && status.Leader != 0 {
+				followers++
+			}
+		}
+		if found >= 0 && followers == len(endpoints)-1 {
+			return found
 		}
 	}
 	log.Fatal("etcd has no leader after a minute")
-}
-
-// leader returns the index of the leader's endpoint.
-func leader(client *clientv3.Client, endpoints []string) int {
-	return slices.IndexFunc(endpoints, func(endpoint string) bool {
-		status, err := client.Status(background, endpoint)
-		check(err)
-		return status.Leader == status.Header.MemberId
-	})
+	return -1
 }
 
 // open connects a client, and waits until the cluster has a leader.

@@ -6,7 +6,9 @@
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
-use std::process::{Child, Command as Program, Stdio};
+use std::process::{Child, ChildStdout, Command as Program, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -34,8 +36,32 @@ pub struct Process(Child);
 impl Process {
     /// Starts a program, and discards its standard output.
     pub fn start(program: &mut Program) -> Result<Self> {
-        let child = program.stdout(Stdio::null()).spawn();
+        Self::spawn(program.stdout(Stdio::null()))
+    }
+
+    /// Starts a program, and returns its standard output too.
+    pub fn with_output(program: &mut Program) -> Result<(Self, ChildStdout)> {
+        let mut process = Self::spawn(program.stdout(Stdio::piped()))?;
+        let output = process.0.stdout.take().ok_or("the program has no output")?;
+        Ok((process, output))
+    }
+
+    fn spawn(program: &mut Program) -> Result<Self> {
+        let child = program.spawn();
         Ok(Self(child.map_err(|error| format!("{}: {error}", program.get_program().display()))?))
+    }
+
+    /// Sends the process a signal, such as STOP or CONT.
+    pub fn signal(&self, name: &str) -> Result<()> {
+        let status =
+            Program::new("kill").args([format!("-{name}"), self.id().to_string()]).status();
+        status?.success().then_some(()).ok_or_else(|| format!("cannot send SIG{name}").into())
+    }
+
+    /// Asks the process to exit, and waits until it has ended.
+    pub fn stop(mut self) -> Result<()> {
+        self.signal("TERM")?;
+        wait("the process ends", || !matches!(self.0.try_wait(), Ok(None)))
     }
 
     /// Returns the process ID.
@@ -51,9 +77,14 @@ impl Drop for Process {
     }
 }
 
-/// Returns a free local port.
+/// Returns a free local port. It lies below the ports that Linux gives to outgoing connections, so
+/// that none of them takes it while its server restarts.
 pub fn free_port() -> Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+    const PORTS: Range<u16> = 25_000..32_000;
+    static NEXT: LazyLock<AtomicUsize> = LazyLock::new(|| fastrand::usize(..PORTS.len()).into());
+    let next = |_| PORTS.start + (NEXT.fetch_add(1, Ordering::Relaxed) % PORTS.len()) as u16;
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    Ok(PORTS.map(next).find(is_free).ok_or("no port is free")?)
 }
 
 /// Waits up to three minutes until the closure returns true. `what` describes the condition.

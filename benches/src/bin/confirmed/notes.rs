@@ -1,0 +1,87 @@
+//! A master that restarts while many locks are held, and cannot grant without notes of them all.
+
+use crate::Arguments;
+use crate::group::Group;
+use crate::pauses::Grants;
+use redis_lock_bench::{Command, Connection, OWNER, Result, wait};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+const PING_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The name of a case, the value of `appendonly`, and whether the master shuts down cleanly. If it
+/// does not, it loses its files too.
+const CASES: [(&str, &str, bool); 3] = [
+    ("`kill -9` and a lost disk: the notes of both replicas", "yes", false),
+    ("clean restart without AOF: its own notes, and a replica's", "no", true),
+    ("clean restart with AOF: notes of locks that it has", "yes", true),
+];
+
+pub fn print(arguments: &Arguments) -> Result<()> {
+    println!(
+        "| restart of the master | start | longest pause after it | first grant | still held |"
+    );
+    println!("|---|---:|---:|---:|---:|");
+    for (name, aof, is_clean) in CASES {
+        let settings = format!("redislock.max-ttl-ms 3600000\nappendonly {aof}");
+        let mut group = Group::new(&arguments.server, &arguments.module, &settings)?;
+        fill(&mut group, arguments.locks)?;
+        if is_clean {
+            group.stop(0)?;
+        } else {
+            group.kill(0);
+            group.wipe(0)?;
+        }
+        let start = Instant::now();
+        group.start(0)?;
+        let loaded = start.elapsed().as_secs_f64();
+        let (pause, grant) = recover(&group, start)?;
+        let (pause, grant) = (pause.as_secs_f64() * 1e3, grant.as_secs_f64());
+        // The benchmark fails if another owner gets one of the locks.
+        let refused = [Command::new("LOCK.ACQUIRE lock:# another 1000", "$-1")];
+        group.connect(0)?.run(&refused, 0..arguments.locks)?;
+        println!("| {name} | {loaded:.2} s | {pause:.0} ms | {grant:.2} s | {} |", arguments.locks);
+    }
+    Ok(())
+}
+
+/// Starts the servers, and gives each of them the locks.
+fn fill(group: &mut Group, locks: u64) -> Result<()> {
+    group.start_servers()?;
+    // With confirmed grants, one connection gets only one lock for each report of a replica.
+    group.confirm_grants("no")?;
+    let acquire = [Command::new(&format!("LOCK.ACQUIRE lock:# {OWNER} 3600000"), ":")];
+    group.connect(0)?.run(&acquire, 0..locks)?;
+    wait("the replicas have all locks", || {
+        (1..3).all(|replica| group.call(replica, "DBSIZE").is_ok_and(|it| it == locks.to_string()))
+    })?;
+    group.confirm_grants("yes")
+}
+
+/// Waits until no server has notes. Returns the longest pause of the master meanwhile, and the time
+/// from `start` to its first grant.
+fn recover(group: &Group, start: Instant) -> Result<(Duration, Duration)> {
+    let connection = group.connect(0)?;
+    let (running, ended) = channel::<()>();
+    let pings = std::thread::spawn(move || longest_ping(connection, &ended));
+    let grants = Grants::default();
+    grants.probe(group.ports[0]);
+    grants.await_one()?;
+    (1..3).try_for_each(|replica| group.await_link(replica, 0))?;
+    wait("no server has notes", || {
+        (0..3).all(|server| group.shows(server, "redislock", "redislock_note_pages:0\r"))
+    })?;
+    drop(running);
+    let pause = pings.join().map_err(|_| "the probe has panicked")??;
+    Ok((pause, grants.since(start)[0] - start))
+}
+
+fn longest_ping(mut connection: Connection, ended: &Receiver<()>) -> Result<Duration> {
+    let mut longest = Duration::ZERO;
+    while ended.recv_timeout(PING_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let start = Instant::now();
+        connection.call(&["PING"])?;
+        longest = longest.max(start.elapsed());
+    }
+    Ok(longest)
+}
