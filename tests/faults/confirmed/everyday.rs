@@ -181,6 +181,8 @@ impl Deployment for Everyday {
                 self.restart(replicas[0], Fault::Stops);
             }
         }
+        // The released module takes a tool for a third replica, and grants nothing meanwhile.
+        tool.take_if(|_| self.group.hosts.setup == Setup::MixedVersions);
         // Grants must return while a dead server is still away, and while the tool still follows.
         clients.await_grants();
         drop(tool);
