@@ -208,6 +208,7 @@ impl Client {
                         answered,
                         until: self.deadline(if has_waited { answered } else { asked }),
                         lost: None,
+                        released: None,
                         server,
                         read: None,
                         written: None,
@@ -270,6 +271,7 @@ impl Client {
     fn release(&mut self, grant: &mut Grant) {
         let request = format!("LOCK.RELEASE {} {}", lock(grant.key), grant.owner);
         let asked = time();
+        grant.released = Some(asked);
         let mut is_repeated = false;
         while time() < asked + RETRY_FOR {
             match self.call(&request).0 {

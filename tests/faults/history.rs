@@ -27,6 +27,9 @@ pub struct Grant {
     pub until: Duration,
     /// The time at which a server first reported that the client no longer held the lock.
     pub lost: Option<Duration>,
+    /// The time at which the client sent LOCK.RELEASE. From then on it is no holder, whatever the
+    /// reply is: the release of a cooling hold replies 0, and yet frees the lock.
+    pub released: Option<Duration>,
     /// The port of the server that granted the lock.
     pub server: u16,
     /// The time at which the client sent GET for the protected key, and the value of the key.
@@ -112,14 +115,15 @@ fn rising_tokens(mut grants: Vec<&Grant>) -> Vec<String> {
 
 fn one_holder(mut grants: Vec<&Grant>) -> Vec<String> {
     grants.sort_by_key(|grant| grant.answered);
+    let end = |it: &Grant| it.until.min(it.released.unwrap_or(Duration::MAX));
     let mut latest: Option<&Grant> = None;
     let mut found = Vec::new();
     for grant in grants {
-        let reliable = grant.answered < grant.until;
-        if let Some(other) = latest.filter(|it| reliable && grant.answered < it.until) {
+        let reliable = grant.answered < end(grant);
+        if let Some(other) = latest.filter(|it| reliable && grant.answered < end(it)) {
             found.push(format!("{other:?} and {grant:?}"));
         }
-        if latest.is_none_or(|it| it.until < grant.until) {
+        if latest.is_none_or(|it| end(it) < end(grant)) {
             latest = Some(grant);
         }
     }
@@ -165,6 +169,7 @@ mod tests {
             answered: at(first + 1),
             until: at(last),
             lost: None,
+            released: None,
             server: 1,
             read: None,
             written: None,
@@ -203,6 +208,13 @@ mod tests {
         // The first hold overlaps with two later holds, so the rule must report two violations.
         let grants = history(&[(1, 5, 0, 99), (2, 6, 5, 7), (3, 7, 20, 25)]);
         assert_eq!(Rule::OneHolder.violations(&grants).len(), 2);
+    }
+
+    #[test]
+    fn a_client_that_has_sent_its_release_is_no_holder() {
+        let mut grants = history(&[(1, 5, 0, 10), (2, 6, 5, 20)]);
+        grants[0].released = Some(grants[1].asked);
+        assert_eq!(broken(&grants), []);
     }
 
     #[test]
