@@ -27,13 +27,13 @@ fn a_first_start() {
 #[test]
 #[ignore = "takes long"]
 fn two_failovers() {
-    assert_safe(&failover(HELD, &[(Promotions, 2), (Moves, 2)]));
+    assert_safe(&failover(HELD, &[(Promotions, 2), (Moves, 2), (Asks, 2)]));
 }
 
 #[test]
 #[ignore = "takes long"]
 fn late_joins_and_lost_links() {
-    assert_safe(&failover(&[], &[(Grants, 2), (Delays, 1), (Cuts, 1)]));
+    assert_safe(&failover(&[], &[(Grants, 2), (Moves, 2), (Delays, 1), (Cuts, 1)]));
 }
 
 #[test]

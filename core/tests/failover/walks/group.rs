@@ -203,9 +203,8 @@ impl Group {
             Link::Up => {
                 let behind = (self.nodes[master].offset() - self.nodes[id].offset()) as usize;
                 let backlog = &self.nodes[master].backlog;
-                for batch in backlog[backlog.len() - behind..][..behind.min(max)].to_vec() {
-                    self.apply(id, batch);
-                }
+                let batches = backlog[backlog.len() - behind..][..behind.min(max)].to_vec();
+                batches.into_iter().for_each(|batch| self.apply(id, batch));
                 self.nodes[master].reports[id] = Some(self.nodes[id].offset());
                 if behind <= max {
                     assert_eq!(self.holds(id), self.holds(master), "{id} differs from {master}");
@@ -282,7 +281,7 @@ impl Group {
         (node.place, node.earlier, node.backlog) = Default::default();
         self.log(format_args!("{id} loads: {is_whole}"));
         self.drop_replicas(id);
-        if self.plan.flaw != Some(Flaw::NoNotes) {
+        if self.plan.flaw != Some(Flaw::KeepsNoNotes) {
             let nonce = self.random.u64(..);
             self.recover(id, Recover::Keep(nonce));
         }
@@ -303,7 +302,7 @@ impl Group {
         self.nodes[id].link = Link::Up;
         self.nodes[master].joined_ms = self.ms;
         self.nodes[master].reports[id].get_or_insert(0);
-        if self.plan.flaw != Some(Flaw::NoDoubtAtJoin) || self.ms < 1_000 {
+        if self.plan.flaw != Some(Flaw::IgnoresJoins) || self.ms < 1_000 {
             self.recover(master, Recover::ReplicaOnline);
         }
     }
@@ -356,7 +355,7 @@ impl Group {
             Settings { confirm_grants: true, max_ttl, replicate_queue, ..Settings::default() };
         self.step(id, Event::Configure(settings));
         self.recover(id, Recover::Start { memory: memory.as_ref(), is_new, nonce });
-        if flaw == Some(Flaw::NoGap) && how == Restart::Crash {
+        if flaw == Some(Flaw::HasNoGap) && how == Restart::Crash {
             self.recover(id, Recover::Reset(nonce));
         }
         self.read(id, &saved);

@@ -21,9 +21,9 @@ const SOON_MS: u64 = 1_500;
 /// A call that a control leaves out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flaw {
-    NoNotes,
-    NoGap,
-    NoDoubtAtJoin,
+    KeepsNoNotes,
+    HasNoGap,
+    IgnoresJoins,
 }
 
 /// What stays the same in a walk.
@@ -218,7 +218,7 @@ fn more_walks_find_no_two_holders() {
 
 #[test]
 fn each_flaw_leads_to_two_holders() {
-    for flaw in [Flaw::NoNotes, Flaw::NoGap, Flaw::NoDoubtAtJoin] {
+    for flaw in [Flaw::KeepsNoNotes, Flaw::HasNoGap, Flaw::IgnoresJoins] {
         let fails = |seed: &u64| walk(*seed, Some(flaw), false, &mut Totals::default()).is_some();
         let seed = (0..2_000).find(fails);
         println!("{flaw:?}: two holders with the seed {seed:?}");
