@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 28] = [
+const FIELDS: [&str; 31] = [
     "locks",
     "waiters",
     "queued",
@@ -32,13 +32,16 @@ const FIELDS: [&str; 28] = [
     "withheld_replies",
     "unconfirmed_replies",
     "one_holder",
+    "quarantine_cause",
+    "gap_left_ms",
+    "note_pages",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {
     let text = client.text(&format!("INFO {section}"));
     let field = |line: &str| {
         let (name, value) = line.strip_prefix("redislock_")?.split_once(':')?;
-        // `one_holder` is a word.
+        // `one_holder` and `quarantine_cause` are words.
         Some((name.to_owned(), value.parse().unwrap_or_default()))
     };
     text.lines().filter_map(field).collect()

@@ -67,7 +67,6 @@ impl World {
             confirm_grants: self.random.bool(),
             is_cluster: self.random.bool(),
             max_ttl: Millis::new(10_000),
-            ..Settings::default()
         };
         if confirmed != self.settings.confirm_grants {
             let _ = self.master.step(self.now, Event::Recover(Recover::Reset(self.steps)));
