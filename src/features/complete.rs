@@ -29,11 +29,11 @@ pub fn take(is_marked: bool) -> Found {
     let mut bytes = Vec::new();
     let read =
         File::open(NAME).and_then(|file| file.take(MAX_MEMORY as u64).read_to_end(&mut bytes));
-    let is_void = match is_marked {
+    let is_changed = match is_marked {
         true => mark_running(),
         false => fs::remove_file(NAME).and_then(|()| sync_directory()).is_ok(),
     };
-    if !is_void {
+    if !is_changed && (bytes.is_empty() || !empty()) {
         return Found::default();
     }
     let memory = Memory::decode(&bytes);
@@ -45,6 +45,16 @@ pub fn take(is_marked: bool) -> Found {
 /// Makes the next start see that this server is not new. Returns whether that has worked.
 pub fn mark_running() -> bool {
     write(b"running\n")
+}
+
+/// Makes a file worthless that can be neither replaced nor removed. This works on a full disk.
+fn empty() -> bool {
+    let result = File::create(NAME).and_then(|file| file.sync_all());
+    if let Err(error) = &result {
+        let text = format!("cannot change {NAME}: {error}. Delete it before the next start");
+        log(Level::Warning, &text);
+    }
+    result.is_ok()
 }
 
 /// Writes the file at a clean shutdown, if there is anything to tell.

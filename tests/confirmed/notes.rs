@@ -93,6 +93,21 @@ fn a_damaged_file_counts_as_a_crash() {
     assert_eq!(fs::read(&path).expect("it is there"), b"running\n");
 }
 
+/// A full disk has the same effect as the folder here.
+#[test]
+fn a_file_that_a_start_cannot_replace_is_not_trusted_after_a_later_crash() {
+    let mut trio = Trio::start();
+    shut_down(&mut trio.servers[0]);
+    (1..3).for_each(|replica| trio.cut(replica));
+    let obstacle = trio.servers[0].directory().join("redislock.complete.new");
+    fs::create_dir(&obstacle).expect("our own folder");
+    trio.servers[0].start_again();
+    trio.servers[0].kill();
+    fs::remove_dir(&obstacle).expect("our own folder");
+    trio.servers[0].start_again();
+    assert_ne!(trio.client(0).info("redislock_gap_left_ms"), "0");
+}
+
 #[test]
 fn the_later_end_of_a_lease_counts_and_its_owner_goes_on() {
     let mut trio = with_missed("LOCK.ACQUIRE k alice 200000", |master| {
