@@ -160,7 +160,7 @@ pub fn has_failed() -> bool {
     CHANNEL.with(|channel| channel.failed.is_some())
 }
 
-/// The filter. Returns whether the first argument of a command is an answer.
+/// The filter. Returns whether `key`, the first argument of a command, is an answer.
 fn take_answer(key: &[u8]) -> bool {
     let Some((rest, end)) = key.split_last_chunk() else { return false };
     // One comparison of numbers takes the same time, however many bytes are equal.

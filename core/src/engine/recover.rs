@@ -63,7 +63,7 @@ impl Engine {
         if self.role.recovery.has_notes(now.boot) && self.role.recovery.has_all_notes() {
             self.cool_missing(now);
         }
-        let may_fetch = self.role.pace.may_fetch(now.boot);
+        let may_fetch = self.role.pace.may_fetch(now.boot, &self.role.recovery);
         if let Some(token) = self.role.recovery.begin_merge(now.boot, may_fetch) {
             // A request that waits may contradict a note, or have too small a token.
             self.refuse_withheld(|_| true);

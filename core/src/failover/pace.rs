@@ -7,6 +7,9 @@ use crate::time::{BootTime, Millis};
 /// locks that were released long ago, so the master uses them only if it must.
 const TIME_BEFORE_NOTES: Millis = Millis::new(200);
 
+/// The same while a connected replica is silent. The next question follows after a second.
+const TIME_FOR_SLOW_REPLICA: Millis = Millis::new(700);
+
 /// The longest pause between two questions is 2^9 seconds. The pause grows, because a new question
 /// voids slow answers, and because tools that follow a master never answer.
 const MAX_DOUBLINGS: u32 = 9;
@@ -48,8 +51,10 @@ impl Pace {
         self.alive > MAX_REPLICAS
     }
 
-    pub fn may_fetch(&self, now: BootTime) -> bool {
-        self.asked_at.after(TIME_BEFORE_NOTES) <= now
+    pub fn may_fetch(&self, now: BootTime, recovery: &Recovery) -> bool {
+        let is_silent = recovery.answers() < self.replicas;
+        let pause = if is_silent { TIME_FOR_SLOW_REPLICA } else { TIME_BEFORE_NOTES };
+        self.asked_at.after(pause) <= now
     }
 
     /// Returns whether to ask: while the master is in doubt, or a replica is silent.
@@ -68,5 +73,21 @@ impl Pace {
     /// Records that the master has asked for a page, so that a long merge is not interrupted.
     pub fn note_progress(&mut self, now: BootTime) {
         self.spoke_at = now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_master_waits_longer_for_a_connected_replica_before_it_uses_notes() {
+        let (mut pace, recovery) = (Pace::default(), Recovery::default());
+        let at = |ms| BootTime::default().after(Millis::new(ms));
+        pace.note_question(at(0));
+        assert!(pace.may_fetch(at(200), &recovery));
+        pace.report(0, &[0]);
+        assert!(!pace.may_fetch(at(699), &recovery));
+        assert!(pace.may_fetch(at(700), &recovery));
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Two of three servers know each lease that a client has heard of. A server never forgets a lease,
 //! or knows that it may have. So a master knows all leases once it has heard from two servers that
-//! have forgotten nothing; it can be one of them. Another master needs a replica, so this stays true
-//! until a replica comes online.
+//! have forgotten nothing; it can be one of them. A second master can confirm a grant only with one of
+//! the replicas. So the knowledge stays complete until a replica comes online again.
 //!
 //! `docs/ARCHITECTURE.md` has the five rules. `core/tests/failover` tries all short sequences of
 //! failures on this type, so run it after each change.
@@ -14,6 +14,7 @@ use crate::formats::talk::{Answer, Content, Memory, Message, Page, Summary};
 use crate::locks::hold::Hold;
 use crate::locks::token::Token;
 use crate::time::{BootTime, Millis};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest time for which a positive reply waits for a replica. A later report does not count.
@@ -294,7 +295,8 @@ impl Recovery {
         } else if may_fetch && self.end_with(now, self.answers.values()).max(now) < self.doubt_until
         {
             let unmerged = self.answers.iter().filter(|it| it.1.notes.is_some());
-            let (nonce, heard) = unmerged.min_by_key(|it| it.1.gap.until)?;
+            // The notes with the larger token are newer, so fewer of their locks are released.
+            let (nonce, heard) = unmerged.min_by_key(|it| (it.1.gap.until, Reverse(it.1.notes)))?;
             (Some(*nonce), heard.notes?)
         } else {
             return None;
