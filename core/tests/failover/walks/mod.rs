@@ -191,7 +191,7 @@ fn walk(seed: u64, flaw: Option<Flaw>, is_verbose: bool, totals: &mut Totals) ->
 
 fn check(seeds: Range<u64>) {
     let mut totals = Totals::default();
-    if let Ok(seed) = std::env::var("SEED") {
+    if let Some(seed) = std::env::var("SEED").ok().filter(|seed| !seed.is_empty()) {
         let seed = seed.parse().expect("SEED is a number");
         return assert_eq!(walk(seed, None, true, &mut totals), None);
     }
