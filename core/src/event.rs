@@ -223,7 +223,7 @@ pub enum Recover<'a> {
     FilesLoaded,
     /// The server is about to drop its data for a snapshot, or to exit. Contains a nonce.
     Keep(u64),
-    /// An operator has switched the setting, which ends doubt, gap and notes. Contains a nonce.
+    /// The setting is off now, which ends doubt, gap and notes. Contains a nonce.
     Reset(u64),
     /// A replica has come online. The caller sends this before it reports that replica's offset.
     ReplicaOnline,

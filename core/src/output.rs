@@ -26,7 +26,7 @@ pub struct Output {
     pub reply: Reply,
     /// The actions that the server must take. Most events have at most one.
     pub effects: SmallVec<[Effect; 1]>,
-    /// Whether the caller must soon send [`Event::Expire`] and then [`Event::GrantNext`]. `Expire`
+    /// Whether the caller must soon send `Event::Expire` and then `Event::GrantNext`. `Expire`
     /// tells replicas which waiters have left, and `GrantNext` grants free locks to waiters.
     pub has_new_work: bool,
 }

@@ -18,6 +18,8 @@ const NAME: &str = "redislock.complete";
 pub struct Found {
     /// Whether the directory had no file, and now has one.
     pub is_new: bool,
+    /// Whether the run before had confirmed grants.
+    pub was_marked: bool,
     /// The largest token, if the server's own files were complete.
     pub token: Option<u64>,
     pub memory: Option<Memory>,
@@ -33,13 +35,18 @@ pub fn take(is_marked: bool) -> Found {
         true => mark_running(),
         false => fs::remove_file(NAME).and_then(|()| sync_directory()).is_ok(),
     };
-    if !is_changed && (bytes.is_empty() || !empty()) {
+    if !is_changed {
+        if !bytes.is_empty() {
+            empty();
+        }
         return Found::default();
     }
     let memory = Memory::decode(&bytes);
-    let text = || str::from_utf8(&bytes).ok()?.trim().parse().ok();
+    let text = || str::from_utf8(&bytes).ok()?.trim().parse::<u64>().ok();
     let token = memory.as_ref().map_or_else(text, |memory| memory.complete);
-    Found { is_new: read.is_err_and(|error| error.kind() == ErrorKind::NotFound), token, memory }
+    let was_marked = read.is_ok() && text().is_none();
+    let is_new = read.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    Found { is_new, was_marked, token, memory }
 }
 
 /// Makes the next start see that this server is not new. Returns whether that has worked.
@@ -48,13 +55,11 @@ pub fn mark_running() -> bool {
 }
 
 /// Makes a file worthless that can be neither replaced nor removed. This works on a full disk.
-fn empty() -> bool {
-    let result = File::create(NAME).and_then(|file| file.sync_all());
-    if let Err(error) = &result {
+fn empty() {
+    if let Err(error) = File::create(NAME).and_then(|file| file.sync_all()) {
         let text = format!("cannot change {NAME}: {error}. Delete it before the next start");
         log(Level::Warning, &text);
     }
-    result.is_ok()
 }
 
 /// Writes the file at a clean shutdown, if there is anything to tell.

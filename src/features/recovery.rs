@@ -34,14 +34,25 @@ fn nonce() -> u64 {
 pub fn start(ctx: Context<'_>, found: &Found) {
     IS_ON.with(|was_on| *was_on = is_on());
     channel::set_open(ctx, is_on());
-    note(Recover::Start { memory: found.memory.as_ref(), is_new: found.is_new, nonce: nonce() });
+    // Without the setting, a server takes no notes, so its memory would soon be incomplete. It keeps
+    // a gap, because the operator may set the setting again with CONFIG SET.
+    let memory = found.memory.as_ref().filter(|_| is_on());
+    note(match is_on() || found.was_marked {
+        true => Recover::Start { memory, is_new: found.is_new, nonce: nonce() },
+        false => Recover::Reset(nonce()),
+    });
 }
 
-/// Ends doubt, gap and notes if an operator has switched the setting.
+/// Ends doubt, gap and notes if an operator has switched the setting off. A master with a gap begins
+/// a doubt when the setting is switched on.
 pub fn apply_switch(ctx: Context<'_>) {
     let is_on = is_on();
     if IS_ON.with(|was_on| std::mem::replace(was_on, is_on)) != is_on {
-        note(Recover::Reset(nonce()));
+        if !is_on {
+            note(Recover::Reset(nonce()));
+        } else if state::read(|engine| engine.recovery().summary(state::boot_now()).gap_ms > 0) {
+            note(Recover::ReplicaOnline);
+        }
         channel::set_open(ctx, is_on);
         if is_on {
             complete::mark_running();
@@ -59,8 +70,9 @@ pub fn set_loading_files(is_loading: bool) {
 
 /// Takes notes if a flush prepares for a snapshot. A replica flushes before it reports the load.
 pub fn before_flush() {
-    let is_command = Flags::of_server().has_master_link() || IS_LOADING_FILES.with(|it| *it);
-    if !state::is_master() && !is_command {
+    // Otherwise, the flush is a command of the master or of the server's own AOF.
+    let is_for_snapshot = !Flags::of_server().has_master_link() && !IS_LOADING_FILES.with(|it| *it);
+    if !state::is_master() && is_for_snapshot {
         keep();
     }
 }

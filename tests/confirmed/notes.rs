@@ -109,6 +109,21 @@ fn a_file_that_a_start_cannot_replace_is_not_trusted_after_a_later_crash() {
 }
 
 #[test]
+fn a_crash_counts_even_if_the_setting_comes_only_after_the_start() {
+    let (mut trio, _) = with_missed_grant(&[]);
+    trio.servers[1].kill();
+    trio.servers[0].kill();
+    let lines = ["redislock.confirm-grants no", "appendonly no", "dbfilename none.rdb"];
+    trio.servers[0].start_once_with(&lines);
+    let mut master = trio.client(0);
+    master.say("CONFIG SET redislock.confirm-grants yes");
+    trio.follow(2, 0);
+    assert_ne!(master.info("redislock_gap_left_ms"), "0");
+    assert_eq!(master.info("redislock_quarantine_cause"), "doubt");
+    assert!(master.try_call(&["LOCK.ACQUIRE", "k", "bob", "1000"]).is_err());
+}
+
+#[test]
 fn the_later_end_of_a_lease_counts_and_its_owner_goes_on() {
     let mut trio = with_missed("LOCK.ACQUIRE k alice 200000", |master| {
         assert_eq!(master.number("LOCK.EXTEND k alice 600000"), 1);

@@ -20,12 +20,12 @@ impl Engine {
             Recover::Reset(nonce) => {
                 (role.recovery, role.pace) = (Recovery::new(nonce), Default::default())
             }
-            _ if !self.settings.confirm_grants => {}
             Recover::Start { memory, is_new, nonce } => {
                 let recalled = memory.and_then(|it| Recovery::after_shutdown(now.boot, nonce, it));
                 let crashed = || Recovery::after_crash(now.boot, nonce, longest, is_new);
                 role.recovery = recalled.unwrap_or_else(crashed);
             }
+            _ if !self.settings.confirm_grants => {}
             Recover::FilesLoaded if self.tokens.stored().largest > 0 => role.recovery.find_token(),
             Recover::FilesLoaded => {}
             Recover::Keep(nonce) => {
