@@ -5,6 +5,7 @@
 //! any time. A server that freezes is a server that takes no steps.
 
 mod clients;
+mod hold;
 mod replication;
 mod search;
 mod shared;
@@ -15,7 +16,8 @@ pub use clients::Kind;
 pub use search::search;
 pub use steps::{Restart, Step};
 
-use clients::{Clients, SmallHold};
+use clients::Clients;
+use hold::SmallHold;
 use redis_lock_core::{BootTime, Millis, Recovery};
 use replication::{Link, Server};
 use shared::Shared;

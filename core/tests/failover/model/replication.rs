@@ -1,6 +1,6 @@
 //! Replication as Redis does it: offsets, replication IDs, and partial and full joins.
 
-use super::clients::SmallHold;
+use super::hold::SmallHold;
 use super::shared::Shared;
 use super::{Id, Part, Restart, SERVERS, Setup, World, need};
 use redis_lock_core::{Answer, Memory, Message, Recovery};

@@ -3,7 +3,7 @@
 //! Fresh random numbers would make all states different. So the question of a server is always its
 //! own number, and the model erases the older copies. A nonce is the smallest one that is not in use.
 
-use super::clients::SmallHold;
+use super::hold::SmallHold;
 use super::replication::Change;
 use super::shared::Shared;
 use super::{Bound, Id, LONGEST, Part, Restart, SERVERS, Setup, TTL, World, need, time};

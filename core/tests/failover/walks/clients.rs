@@ -1,49 +1,44 @@
-//! Owners that send requests to any master, and what they conclude from the replies.
+//! What the owners conclude from the replies, and whether two of them count on one lock.
 
-use super::group::Group;
-use redis_lock_core::{
-    Acquire, ClientId, Event, Extend, HoldSpec, KeyRef, Millis, Mode, Release, Reply, Terms, Wait,
-};
+use redis_lock_core::{ClientId, Mode};
 use std::ops::Range;
 
 pub const OWNERS: usize = 4;
-/// A waiter counts its lease from the reply, if that took at most this long to arrive.
-const MAX_DELIVERY_MS: u64 = 1_000;
 
 /// An owner counts on the locks of some keys.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    owner: usize,
+    pub owner: usize,
     /// The indices of the keys in the plan.
-    keys: Range<usize>,
-    mode: Mode,
-    until_ms: u64,
+    pub keys: Range<usize>,
+    pub mode: Mode,
+    pub until_ms: u64,
 }
 
 impl Claim {
-    fn concerns(&self, owner: usize, keys: &Range<usize>) -> bool {
+    pub fn concerns(&self, owner: usize, keys: &Range<usize>) -> bool {
         self.owner == owner && self.keys.start < keys.end && keys.start < self.keys.end
     }
 }
 
 /// Each request has a connection of its own.
-struct Connection {
-    client: ClientId,
-    server: usize,
+pub struct Connection {
+    pub client: ClientId,
+    pub server: usize,
     /// What a positive reply gives. For a waiter, `until_ms` is only a limit.
-    claim: Claim,
-    waiter_ttl_ms: Option<u64>,
-    is_session: bool,
+    pub claim: Claim,
+    pub waiter_ttl_ms: Option<u64>,
+    pub is_session: bool,
     /// The time of a positive reply that has not reached the owner yet.
-    granted_ms: Option<u64>,
-    is_done: bool,
+    pub granted_ms: Option<u64>,
+    pub is_done: bool,
 }
 
 #[derive(Default)]
 pub struct Clients {
-    last_client: u64,
-    connections: Vec<Connection>,
-    claims: Vec<Claim>,
+    pub last_client: u64,
+    pub connections: Vec<Connection>,
+    pub claims: Vec<Claim>,
     /// The number of positive replies that have reached an owner.
     pub told: u64,
     pub two_holders: Option<String>,
@@ -56,14 +51,14 @@ impl Clients {
     }
 
     /// An owner that gives up a part of its lease also limits the replies to its earlier requests.
-    fn count_on_at_most(&mut self, owner: usize, keys: &Range<usize>, until_ms: u64) {
+    pub fn count_on_at_most(&mut self, owner: usize, keys: &Range<usize>, until_ms: u64) {
         let open = self.connections.iter_mut().map(|it| &mut it.claim);
         for claim in open.chain(&mut self.claims).filter(|it| it.concerns(owner, keys)) {
             claim.until_ms = claim.until_ms.min(until_ms);
         }
     }
 
-    fn add(&mut self, ms: u64, claim: Claim) {
+    pub fn add(&mut self, ms: u64, claim: Claim) {
         let keys = claim.keys.clone();
         self.told += 1;
         self.claims.push(claim);
@@ -76,159 +71,5 @@ impl Clients {
                 self.two_holders.get_or_insert(format!("at {ms} ms, key {key}: {claims:?}"));
             }
         }
-    }
-}
-
-impl Group {
-    /// Sends a random request to a master.
-    pub fn request(&mut self, id: usize) {
-        let names = self.plan.keys.clone();
-        let first = self.random.usize(..names.len());
-        let mut keys = first..names.len().min(first + 1 + usize::from(self.random.u8(..6) == 0));
-        let mut owner = self.random.usize(..OWNERS);
-        let kind = self.random.u8(..12);
-        // Most renewals and releases come from an owner that has made a request before.
-        if let Some(it) = self.random.choice(&self.clients.connections).filter(|_| kind > 4) {
-            (owner, keys) = (it.claim.owner, it.claim.keys.clone());
-        }
-        let server = &self.nodes[id].server;
-        let at: Vec<KeyRef<'_>> = names[keys.clone()].iter().map(|it| server.at(0, it)).collect();
-        match kind {
-            0..=7 => self.acquire(id, owner, keys, &at),
-            8..=10 => self.extend(id, owner, keys, &at),
-            _ => {
-                self.log(format_args!("{owner} releases {keys:?} on {id}"));
-                self.clients.count_on_at_most(owner, &keys, 0);
-                let owner = &[b'0' + owner as u8];
-                self.step(
-                    id,
-                    Event::Release(Release { keys: &at, owner, token: None, cancel: None }),
-                );
-            }
-        }
-        self.report(id);
-    }
-
-    fn open(&mut self, server: usize, claim: Claim) -> &mut Connection {
-        self.clients.last_client += 1;
-        self.clients.connections.push(Connection {
-            client: ClientId::new(self.clients.last_client).expect("it is not zero"),
-            server,
-            claim,
-            waiter_ttl_ms: None,
-            is_session: false,
-            granted_ms: None,
-            is_done: false,
-        });
-        self.clients.connections.last_mut().expect("it was just added")
-    }
-
-    fn acquire(&mut self, id: usize, owner: usize, keys: Range<usize>, at: &[KeyRef<'_>]) {
-        // All requests of an owner have one ttl, because a waiter gets the ttl of its latest one.
-        let ttl = self.plan.ttls[owner];
-        let modes = [Mode::SHARED, Mode::limit(2).expect("it is in range")];
-        let mode = modes.get(self.random.usize(..6)).copied().unwrap_or(Mode::EXCLUSIVE);
-        let cooldown = Millis::new(if self.random.u8(..6) == 0 { 700 } else { 0 });
-        let (how, is_session) = (self.random.u8(..6), self.random.u8(..6) == 0);
-        let deadline = self.now(id).boot.after(Millis::new(self.random.u64(..5_000)));
-
-        let until_ms = if how == 0 { u64::MAX } else { self.ms + ttl.get() };
-        let connection = self.open(id, Claim { owner, keys: keys.clone(), mode, until_ms });
-        connection.waiter_ttl_ms = (how == 0).then_some(ttl.get());
-        connection.is_session = is_session;
-        let client = connection.client;
-        let wait = match how {
-            0 => Wait::Block(client, Some(deadline)),
-            1 => Wait::Queue { keep: ttl, notify: None },
-            _ => Wait::No,
-        };
-        let session = is_session.then_some(client);
-        let spec = HoldSpec { ttl, terms: Terms { session, cooldown, mode, ..Terms::USUAL } };
-        self.log(format_args!("{owner} acquires {keys:?} on {id}: {client:?} {spec:?} {wait:?}"));
-        let owner = &[b'0' + owner as u8];
-        let request = Acquire { client: Some(client), keys: at, owner, spec, raise: None, wait };
-        self.send(id, client, Event::Acquire(request));
-    }
-
-    fn extend(&mut self, id: usize, owner: usize, keys: Range<usize>, at: &[KeyRef<'_>]) {
-        let name = &[b'0' + owner as u8];
-        let (engine, now) = (&self.nodes[id].server.engine, self.now(id).boot);
-        let mode = |at: &KeyRef<'_>| Some(engine.lock(at.lock?)?.live_hold(now, name)?.mode());
-        let mode = at.iter().filter_map(mode).max().unwrap_or(Mode::EXCLUSIVE);
-        let ttl = Millis::new(self.random.u64(1..=self.plan.max_ttl.get()));
-        let (is_exact, until_ms) = (self.random.u8(..4) == 0, self.ms + ttl.get());
-        if is_exact {
-            self.clients.count_on_at_most(owner, &keys, until_ms);
-        }
-        self.log(format_args!("{owner} extends {keys:?} on {id}: {ttl:?}, exact: {is_exact}"));
-        let client = self.open(id, Claim { owner, keys, mode, until_ms }).client;
-        let (token, raise) = (None, None);
-        let request =
-            Extend { client: Some(client), keys: at, owner: name, ttl, token, is_exact, raise };
-        self.send(id, client, Event::Extend(request));
-    }
-
-    fn send(&mut self, id: usize, client: ClientId, event: Event<'_>) {
-        let reply = self.step(id, event);
-        assert!(!matches!(reply, Reply::Token(_) | Reply::Yes), "no replica has confirmed this");
-        if reply != Reply::Blocked {
-            self.note_reply(client, &reply);
-        }
-    }
-
-    pub fn note_reply(&mut self, client: ClientId, reply: &Reply) {
-        self.log(format_args!("  {client:?} gets {reply:?}"));
-        if let Some(it) = self.clients.connections.iter_mut().find(|it| it.client == client) {
-            it.granted_ms = matches!(reply, Reply::Token(_) | Reply::Yes).then_some(self.ms);
-            it.is_done = it.granted_ms.is_none();
-        }
-    }
-
-    /// Lets the positive replies reach their owners.
-    pub fn deliver_replies(&mut self) {
-        for index in 0..self.clients.connections.len() {
-            let it = &mut self.clients.connections[index];
-            let Some(granted_ms) = it.granted_ms.take() else { continue };
-            let (mut claim, client, server) = (it.claim.clone(), it.client, it.server);
-            if let Some(ttl_ms) = it.waiter_ttl_ms {
-                let start_ms = self.ms.min(granted_ms + MAX_DELIVERY_MS);
-                claim.until_ms = claim.until_ms.min(start_ms + ttl_ms);
-            }
-            it.is_done = true;
-            self.log(format_args!("{client:?} counts on {claim:?}"));
-            self.step(server, Event::Answered(client));
-            self.step(server, Event::Written(Some(client)));
-            self.clients.add(self.ms, claim);
-        }
-        // The latest connections stay, so that their owners come again.
-        let old = self.clients.last_client.saturating_sub(8);
-        self.clients.connections.retain(|it| !it.is_done || it.is_session || old < it.client.get());
-    }
-
-    /// Closes a random connection, whose reply may be on its way.
-    pub fn close_connection(&mut self) {
-        let Some(index) = self.random.choice(0..self.clients.connections.len()) else { return };
-        let it = self.clients.connections.remove(index);
-        self.log(format_args!("{:?} closes", it.client));
-        if it.is_session {
-            self.clients.count_on_at_most(it.claim.owner, &it.claim.keys, 0);
-        }
-        self.step(it.server, Event::Closed(it.client));
-    }
-
-    /// Asks for a key that nobody else wants.
-    pub fn probe(&mut self, id: usize) -> ClientId {
-        let claim = Claim { owner: 0, keys: 0..0, mode: Mode::EXCLUSIVE, until_ms: 0 };
-        let client = self.open(id, claim).client;
-        let keys = &[self.nodes[id].server.at(0, b"probe")];
-        let spec = HoldSpec { ttl: Millis::new(1_000), terms: Terms::USUAL };
-        let (owner, wait) = (b"probe", Wait::No);
-        let request = Acquire { client: Some(client), keys, owner, spec, raise: None, wait };
-        self.send(id, client, Event::Acquire(request));
-        client
-    }
-
-    pub fn is_granted(&self, client: ClientId) -> bool {
-        self.clients.connections.iter().any(|it| it.client == client && it.granted_ms.is_some())
     }
 }

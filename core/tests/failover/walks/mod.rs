@@ -6,6 +6,7 @@
 
 mod clients;
 mod group;
+mod requests;
 
 use clients::OWNERS;
 use group::{Group, Link, Restart};
