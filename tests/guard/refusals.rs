@@ -1,7 +1,7 @@
 //! Calls that `LOCK.GUARD` refuses.
 
+use crate::support::eventually::is_under_valgrind;
 use crate::support::process::cpu_ns;
-use crate::support::server::is_under_valgrind;
 use crate::support::{Transcript, check};
 
 /// Tests only a sample of commands, because `scan.rs` covers every command of the server.

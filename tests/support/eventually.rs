@@ -4,10 +4,15 @@
 
 use std::time::{Duration, Instant};
 
+/// Returns whether the tests were started by `make test-valgrind`. Under valgrind, a server is
+/// slow, and reports leaks only after a normal exit.
+pub fn is_under_valgrind() -> bool {
+    std::env::var_os("UNDER_VALGRIND").is_some()
+}
+
 /// Returns how long a test waits for a condition before it fails.
 pub fn patience() -> Duration {
-    let is_slow = super::server::is_under_valgrind();
-    Duration::from_secs(if is_slow { 120 } else { 60 })
+    Duration::from_secs(if is_under_valgrind() { 120 } else { 60 })
 }
 
 pub fn now() -> Instant {

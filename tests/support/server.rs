@@ -3,6 +3,7 @@
 //! The server listens only on the loopback interface. Dropping a [`Server`] kills the process, and
 //! prints the server log if the test has failed.
 
+use super::eventually::is_under_valgrind;
 use super::{Client, eventually};
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -50,12 +51,6 @@ pub fn compile(source: &str, directory: &Path) -> PathBuf {
     compile.args(["-shared", "-fPIC", "-O2", "-o"]).args([&library, &source]);
     assert!(compile.status().expect("a C compiler").success());
     library
-}
-
-/// Returns whether the tests were started by `make test-valgrind`. Under valgrind, a server is
-/// slow, and reports leaks only after a normal exit.
-pub fn is_under_valgrind() -> bool {
-    std::env::var_os("UNDER_VALGRIND").is_some()
 }
 
 /// Returns a port that was free a moment ago. A server that restarts needs its port again, so no
