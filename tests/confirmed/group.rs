@@ -146,9 +146,20 @@ pub fn join([master, replicas @ ..]: &mut [Node; 3]) {
     master.is_ready();
 }
 
+/// Newer servers have the settings for TLS even if they were built without it.
+fn has_tls() -> bool {
+    let mut server = Server::start();
+    if server.client().texts("CONFIG GET tls-port").is_empty() {
+        return false;
+    }
+    server.kill();
+    server.configure(&[&format!("tls-port {}", free_port())]);
+    !server.start_and_fail().contains("Failed finding TLS support")
+}
+
 /// Returns a folder with a self-signed certificate, or `None` if the server has no TLS.
 pub fn certificates() -> Option<tempfile::TempDir> {
-    if Server::start().client().texts("CONFIG GET tls-port").is_empty() {
+    if !has_tls() {
         eprintln!("skipped: {} was built without TLS", binary());
         return None;
     }
