@@ -47,9 +47,10 @@ fn thousands_of_waiters_are_served_in_order_at_a_constant_cost() {
     }
     assert_eq!(client.release("k", &holder), 1);
     let [long, short] = [&costs[..COMPARED], &costs[costs.len() - COMPARED..]].map(|costs| {
-        let mut costs = costs.to_vec();
-        costs.sort_unstable();
-        costs[COMPARED / 2]
+        // The kernel can add the CPU time of one hand-over to a later one, so compare sums.
+        let mut sums: Vec<u64> = costs.chunks(10).map(|it| it.iter().sum()).collect();
+        sums.sort_unstable();
+        sums[sums.len() / 2]
     });
     assert!(long < 3 * short, "{long} ns with a long queue, {short} ns with a short one");
     assert_eq!(client.number("DBSIZE"), 0);
