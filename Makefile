@@ -156,7 +156,7 @@ test-upgrade: setup ## Test the rolling upgrade from each release, also on targe
 	shopt -s nullglob
 	for server in "$$REDIS_SERVER" "$$PWD"/target/servers/*[0-9]; do
 	  echo "$$server"
-	  REDIS_SERVER=$$server cargo test -q --locked -p redis-lock --test server -- --ignored released::upgrade
+	  REDIS_SERVER=$$server cargo test -q --locked -p redis-lock --test server -- --ignored --test-threads=4 released::upgrade
 	done
 
 test-model: setup ## Search long sequences of failovers for locks with two holders (2 minutes)

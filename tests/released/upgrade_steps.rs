@@ -11,7 +11,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const SETTINGS: [&str; 2] = ["appendonly yes", "repl-diskless-sync-delay 0"];
+/// OPERATIONS asks for `io-threads 1` under a released master on Redis 8.6 or newer.
+const SETTINGS: [&str; 3] = ["appendonly yes", "repl-diskless-sync-delay 0", "io-threads 1"];
 const CONFIRM: &str = "redislock.confirm-grants yes";
 const QUARANTINE: &str = "redislock.quarantine yes";
 
