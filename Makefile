@@ -147,14 +147,18 @@ test-clients: module ## Test the client packages and the examples (CLIENT=go)
 test-program: module ## Test the program redis-lock with real processes (2 minutes)
 	@scripts/program
 
-test-servers: setup servers ## Run the server tests on every server in target/servers
-	@scripts/test target/servers/*
+# The names or patterns of the servers in target/servers that test-servers and test-upgrade use.
+MATRIX ?= *
 
-# The pattern leaves out the server for musl, which cannot load the released modules.
+test-servers: setup servers ## Run the server tests on every server in target/servers (MATRIX=valkey-9)
+	@scripts/test $(MATRIX:%=target/servers/%)
+
+# The server for musl cannot load the released modules.
 test-upgrade: setup ## Test the rolling upgrade from each release, also on target/servers (needs the git history)
 	@scripts/released
 	shopt -s nullglob
-	for server in "$$REDIS_SERVER" "$$PWD"/target/servers/*[0-9]; do
+	for server in "$$REDIS_SERVER" $(MATRIX:%="$$PWD"/target/servers/%); do
+	  [[ $$server != *-musl ]] || continue
 	  echo "$$server"
 	  REDIS_SERVER=$$server cargo test -q --locked -p redis-lock --test server -- --ignored --test-threads=4 released::upgrade
 	done
