@@ -85,8 +85,11 @@ def test_confirmed_grants(server: Server, start: Start) -> None:
             return lock.extend(1)
         return False  # The replica was not ready, or too slow.
 
-    start(f"replicaof {HOST} {server.port}", "redislock.confirm-grants yes")
-    server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
+    # A replica that starts with the setting has a gap, and there is no third server to end it.
+    replica = start()
+    for each in (replica, server):
+        each.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
+    replica.call("REPLICAOF", HOST, str(server.port))
     eventually("a grant and an extension are confirmed", works)
 
 
