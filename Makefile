@@ -148,16 +148,17 @@ test-program: module ## Test the program redis-lock with real processes (2 minut
 	@scripts/program
 
 # The names or patterns of the servers in target/servers that test-servers and test-upgrade use.
-MATRIX ?= *
+# `make servers` skips those for which a tool is missing, and says so.
+export MATRIX ?= *
+MATRIX_PATHS = $(shell ls -d $(MATRIX:%=target/servers/%) 2>/dev/null)
 
 test-servers: setup servers ## Run the server tests on every server in target/servers (MATRIX=valkey-9)
-	@scripts/test $(MATRIX:%=target/servers/%)
+	@scripts/test $(or $(MATRIX_PATHS),$(error No server in target/servers matches $(MATRIX)))
 
 # The server for musl cannot load the released modules.
 test-upgrade: setup ## Test the rolling upgrade from each release, also on target/servers (needs the git history)
 	@scripts/released
-	shopt -s nullglob
-	for server in "$$REDIS_SERVER" $(MATRIX:%="$$PWD"/target/servers/%); do
+	for server in "$$REDIS_SERVER" $(MATRIX_PATHS:%="$$PWD"/%); do
 	  [[ $$server != *-musl ]] || continue
 	  echo "$$server"
 	  REDIS_SERVER=$$server cargo test -q --locked -p redis-lock --test server -- --ignored --test-threads=4 released::upgrade

@@ -23,4 +23,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
       - run: .ci/run
-      - run: make test-servers test-upgrade MATRIX="redis-7.2 redis-8 valkey-8"
+      - run: make test-servers test-upgrade MATRIX="redis-7.2 redis-8 redis-8-musl valkey-8"
