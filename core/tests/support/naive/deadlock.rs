@@ -33,17 +33,7 @@ impl Naive {
         world.holds.retain(|hold| !hold.is_cooling);
         world.waiters.retain(|waiter| !waiter.is_gone(self.now));
         let spec = HoldSpec { ttl: Millis::ZERO, terms: Terms { mode, ..Terms::USUAL } };
-        let request = Waiter {
-            keys: keys.to_vec(),
-            owner: owner.into(),
-            spec,
-            connections: Vec::new(),
-            kept_until: None,
-            keep: Millis::ZERO,
-            has_queued: false,
-            is_replicated: false,
-            id: 0,
-        };
+        let request = Waiter::new(keys, owner, spec);
         world.waiters.push(request);
         loop {
             let waiters = &world.waiters;

@@ -44,6 +44,20 @@ pub struct Waiter {
 }
 
 impl Waiter {
+    fn new(keys: &[Key], owner: &[u8], spec: HoldSpec) -> Self {
+        Self {
+            keys: keys.to_vec(),
+            owner: owner.into(),
+            spec,
+            connections: Vec::new(),
+            kept_until: None,
+            keep: Millis::ZERO,
+            has_queued: false,
+            is_replicated: false,
+            id: 0,
+        }
+    }
+
     /// Returns whether the waiter has no connection and its position has expired.
     fn is_gone(&self, now: BootTime) -> bool {
         self.connections.is_empty() && self.kept_until.is_none_or(|until| until <= now)
@@ -280,15 +294,9 @@ impl Naive {
         assert!(!is_missed, "a deadlock was not detected");
         self.last_waiter += 1;
         self.waiters.push(Waiter {
-            keys: keys.to_vec(),
-            owner: owner.into(),
-            spec,
-            connections: Vec::new(),
-            kept_until: None,
-            keep: Millis::ZERO,
-            has_queued: false,
             is_replicated: self.settings.replicate_queue,
             id: self.last_waiter,
+            ..Waiter::new(keys, owner, spec)
         });
         let reply = self.join(self.waiters.len() - 1, spec, wait);
         self.joined.extend(self.waiters.last().filter(|it| it.is_replicated).cloned());
