@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/OPERATIONS.md explains how to respond to each alert.
+# Alerts for Prometheus. docs/MONITORING.md explains how to respond to each alert.
 groups:
   - name: redislock
     rules:

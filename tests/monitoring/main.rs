@@ -1,4 +1,4 @@
-//! Runs Prometheus and redis_exporter as described in docs/OPERATIONS.md, and checks the dashboard
+//! Runs Prometheus and redis_exporter as described in docs/MONITORING.md, and checks the dashboard
 //! and the alerts. `make test-monitoring` downloads the programs.
 
 #[allow(dead_code, unused_imports, reason = "each test binary uses a part of it")]
@@ -38,9 +38,9 @@ fn start(program: &mut Command) -> Running {
     Running(program.stderr(Stdio::null()).spawn().expect("the program starts"))
 }
 
-/// Returns the code block of docs/OPERATIONS.md that contains `text`.
+/// Returns the code block of docs/MONITORING.md that contains `text`.
 fn block(text: &str) -> String {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/OPERATIONS.md")).expect("text");
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/MONITORING.md")).expect("text");
     let mut blocks = page.split("```").skip(1).step_by(2);
     let block = blocks.find(|block| block.contains(text)).expect("a block");
     block.split_once('\n').expect("more lines").1.to_owned()

@@ -55,8 +55,8 @@ fn a_server_starts_with_the_installed_settings_and_uninstall_leaves_nothing() {
     let root = tempfile::tempdir().expect("a folder");
     let root = root.path();
     make("install", root);
-    let operations = fs::read_to_string(Path::new(ROOT).join("docs/OPERATIONS.md")).expect("text");
-    for row in operations.lines().filter_map(|line| line.strip_prefix("| `/usr/local/")) {
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/INSTALL.md")).expect("text");
+    for row in page.lines().filter_map(|line| line.strip_prefix("| `/usr/local/")) {
         let path = row.split('`').next().expect("a path");
         assert!(root.join("usr/local").join(path).exists(), "{path} is not installed");
     }

@@ -1,4 +1,4 @@
-//! Checks that the files in packaging/monitoring match the server and docs/OPERATIONS.md. `make
+//! Checks that the files in packaging/monitoring match the server and docs/MONITORING.md. `make
 //! test-monitoring` tests the alerts and the dashboard with a real Prometheus.
 
 use crate::ROOT;
@@ -20,8 +20,8 @@ fn names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
 fn the_fields_of_info_are_documented_and_others_are_not_used() {
     let info = Server::start().client().text("INFO redislock");
     let fields = names(&info, "redislock_");
-    let operations = read("docs/OPERATIONS.md");
-    assert_eq!(names(&operations, "redislock_"), fields);
+    let page = read("docs/MONITORING.md");
+    assert_eq!(names(&page, "redislock_"), fields);
     for file in ["alerts.yml", "dashboard.json"] {
         let file = read(&format!("packaging/monitoring/{file}"));
         let unknown: Vec<_> = names(&file, "redislock_").difference(&fields).copied().collect();
@@ -31,9 +31,8 @@ fn the_fields_of_info_are_documented_and_others_are_not_used() {
 
 #[test]
 fn all_alerts_are_documented() {
-    let (operations, alerts) =
-        (read("docs/OPERATIONS.md"), read("packaging/monitoring/alerts.yml"));
-    assert_eq!(names(&operations, "RedisLock"), names(&alerts, "RedisLock"));
+    let (page, alerts) = (read("docs/MONITORING.md"), read("packaging/monitoring/alerts.yml"));
+    assert_eq!(names(&page, "RedisLock"), names(&alerts, "RedisLock"));
 }
 
 /// redis_exporter must be able to run `redislock.lua` on replicas, and on servers that are out of

@@ -1,5 +1,5 @@
 //! Checks that the servers log the messages in the section "The server does not start" of
-//! docs/OPERATIONS.md.
+//! docs/INSTALL.md.
 
 use crate::ROOT;
 use crate::support::Server;
@@ -19,7 +19,7 @@ const ELSEWHERE: [&str; 5] = [
 
 /// Returns the messages in the first column of the table.
 fn messages() -> Vec<String> {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/OPERATIONS.md")).expect("text");
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/INSTALL.md")).expect("text");
     let section = page.split("\n## The server does not start\n").nth(1).expect("a section");
     let section = section.split("\n## ").next().expect("text");
     let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());

@@ -1,5 +1,5 @@
 //! After a failover, two servers can be masters for a while. With quarantine and the deployment in
-//! docs/OPERATIONS.md, no lock has two holders even while there are two masters.
+//! docs/FAILOVER.md, no lock has two holders even while there are two masters.
 
 use crate::support::overlaps::Overlaps;
 use crate::support::{Client, Server, Waiter, eventually, now, replica_of};

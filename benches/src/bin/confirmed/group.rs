@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command as Program;
 use tempfile::TempDir;
 
-/// The lines that docs/OPERATIONS.md recommends, and those that every server here needs.
+/// The lines that docs/FAILOVER.md recommends, and those that every server here needs.
 const SETTINGS: &str = "\
 bind 127.0.0.1
 save \"\"
