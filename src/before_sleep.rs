@@ -14,7 +14,7 @@ use crate::commands::permission;
 use crate::data_type::lock_under;
 use crate::effects::{self, Origin, apply};
 use crate::error::Error;
-use crate::features::{confirm, quarantine, recovery};
+use crate::features::{confirm, quarantine, recovery, retirement};
 use crate::server::api::{self, Access, Level, OtherType, OwnedName, log};
 use crate::server::call::Permission;
 use crate::server::socket;
@@ -81,7 +81,8 @@ fn work(ctx: Context<'_>, now: Now) -> bool {
     }
     apply(ctx, now, Event::Expire(MAX_EXPIRED));
     let has_notes = recovery::talk(ctx, now);
-    grant_next(ctx, now) || has_to_reclaim || has_notes
+    let has_to_sweep = retirement::sweep(ctx);
+    grant_next(ctx, now) || has_to_reclaim || has_notes || has_to_sweep
 }
 
 /// Frees some flushed locks. Returns whether more are left. The rest cannot wait for [`cron`],
@@ -207,7 +208,7 @@ pub fn cron() {
         let has_to_talk = engine.has_to_talk(state::boot_now());
         engine.has_departures() || engine.has_ready() || engine.has_leftovers() || has_to_talk
     });
-    if is_waiting {
+    if is_waiting || retirement::has_to_sweep() {
         state::request_work();
     }
 }

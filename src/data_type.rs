@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::features::cluster::slot_of;
 use crate::server::api::{Flags, Level, OtherType, ValueType, log};
 use crate::server::data_type::{
-    AofWriter, Digest, Reader, Value, Writer, register as register_type,
+    AofWriter, Digest, Reader, Value, Writer, count, omits_empty_data, register as register_type,
 };
 use crate::server::global::Global;
 use crate::server::propagate::Word;
@@ -29,15 +29,26 @@ pub static GRANT: Word = Word::new(c"LOCK._GRANT");
 /// command without a key.
 pub static QUEUE: Word = Word::new(c"LOCK._QUEUE");
 
-static TYPE: ValueType = ValueType::new();
+pub static TYPE: ValueType = ValueType::new();
+
+/// Whether the server asks for the largest token when it writes an RDB file.
+static SAVES_TOKEN: Global<bool> = Global::new(true);
 
 /// The effects that the engine returned for removed keys. The server allows no keyspace events
 /// while it removes a key, so the module publishes the events later.
 static REMOVED: Global<Vec<Output>> = Global::new(Vec::new());
 
-/// Registers the data type.
+/// Registers the data type, after the settings. Redis 7.0 names the module in each RDB file if it
+/// has asked for the token. So there, a retired module must decide at its start to store none.
 pub fn register(ctx: Context<'_>) -> Result<(), &'static str> {
-    register_type::<Handle>(ctx, &TYPE)
+    let saves = omits_empty_data() || !state::read(|engine| engine.settings().retire);
+    SAVES_TOKEN.with(|it| *it = saves);
+    register_type::<Handle>(ctx, &TYPE, saves)
+}
+
+/// Returns whether RDB files can contain the largest token.
+pub fn saves_token() -> bool {
+    SAVES_TOKEN.with(|it| *it)
 }
 
 /// Returns the effects for all keys that the server has removed since the last call. The caller
@@ -198,7 +209,9 @@ impl Value for Handle {
     fn save_module(file: &mut Writer, must_write: bool) {
         state::read(|engine| {
             let (tokens, positions) = (engine.tokens().stored(), engine.queue_records());
-            if must_write || tokens != StoredTokens::default() || positions.len() > 0 {
+            let has_data = tokens != StoredTokens::default() || positions.len() > 0;
+            let has_retired = engine.settings().retire && count() == 0;
+            if must_write || has_data && !has_retired {
                 file.number(tokens.largest);
                 file.number(u64::from(tokens.generation));
                 file.number(positions.len() as u64);

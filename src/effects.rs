@@ -19,6 +19,7 @@ use std::ffi::CStr;
 /// The command `LOCK._END key token`, which tells the replicas and the AOF that a hold has ended.
 /// `LOCK._END key *` ends all holds and deletes the key.
 static END: Word = Word::new(c"LOCK._END");
+static DEL: Word = Word::new(c"DEL");
 static ALL: Word = Word::new(c"*");
 
 /// The origin of a change.
@@ -149,6 +150,18 @@ fn store_hold(
     data_type::store(key, lock);
     if let Some(record) = record {
         ctx.replicate(&GRANT, name, record.name());
+    }
+}
+
+/// Deletes a key if it has the module's type, but belongs to no lock.
+pub fn delete_dead(ctx: Context<'_>, name: Name<'_>, key: &Key<'_>) {
+    if let Ok(Some(lock)) = data_type::lock_under(key)
+        && !state::read(|engine| engine.has_lock(lock))
+    {
+        key.delete();
+        // The same key twice is harmless, and `replicate` needs two arguments.
+        ctx.replicate(&DEL, name, name);
+        ctx.signal_modified(name);
     }
 }
 

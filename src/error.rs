@@ -195,6 +195,9 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
             "ERR redislock.confirm-grants waits for a replica, which is impossible in a transaction, \
              a script or a module",
         ),
+        Refusal::Retired => {
+            f.write_str("RETIRED this server grants no more locks: redislock.retire is yes")
+        }
         Refusal::NoTokens => f.write_str(
             "ERR no fencing tokens are left: the clock of a server was far in the future",
         ),

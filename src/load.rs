@@ -1,7 +1,7 @@
 //! Loads the module, and provides the fields of its INFO section.
 
 use crate::error::cause;
-use crate::features::{cluster, complete, config, confirm, quarantine, recovery};
+use crate::features::{cluster, complete, config, confirm, quarantine, recovery, retirement};
 use crate::server::api::{Flags, Level, log};
 use crate::server::load::{Field, register_info, set_options};
 use crate::server::{Context, Name, clock, event};
@@ -14,7 +14,7 @@ mod entry_point {
     crate::server::load::module!(c"redislock", super::register);
 }
 
-/// Registers the data type, the commands, the settings and the events of the module. Subscribes to
+/// Registers the commands, the settings, the data type and the events of the module. Subscribes to
 /// server events last, because Redis 7.0 crashes if a subscribed module fails to load.
 fn register(ctx: Context<'_>, args: &[Name<'_>]) -> Result<(), String> {
     if !args.is_empty() {
@@ -22,11 +22,11 @@ fn register(ctx: Context<'_>, args: &[Name<'_>]) -> Result<(), String> {
     }
     clock::choose();
     set_options(ctx, cluster::moves_whole_slots(ctx));
-    data_type::register(ctx)?;
     let missing = commands::register::register(ctx)?;
     let flags = Flags::of_server();
     state::configure(|settings| settings.is_cluster = flags.is_cluster());
     config::register(ctx)?;
+    data_type::register(ctx)?;
     config::read_server_settings(ctx);
     state::add_timer()?;
     if !register_info(ctx, info) || !event::subscribe(ctx, events::handle) {
@@ -94,5 +94,5 @@ fn info() -> Vec<(&'static CStr, Field)> {
         (c"gap_left_ms", Field::Number(memory.gap_ms)),
         (c"note_pages", Field::Number(memory.pages.into())),
     ];
-    fields.chain(failover).collect()
+    fields.chain(failover).chain([(c"retirement", Field::Text(retirement::progress()))]).collect()
 }

@@ -17,6 +17,7 @@ mod positions;
 mod race;
 mod released;
 mod replication;
+mod retirement;
 mod several;
 mod together;
 mod waiting;

@@ -76,6 +76,8 @@ pub enum Refusal {
     RaiseTooFar(Token),
     /// RAISE requires an exclusive hold, but the owner has a hold in another mode.
     RaiseShared,
+    /// The server grants no more locks.
+    Retired,
     /// No tokens are left.
     NoTokens,
     /// No replica has confirmed the change in time.

@@ -21,6 +21,8 @@ pub struct Settings {
     pub quarantine: bool,
     /// Whether a client hears of a grant only after a replica has it.
     pub confirm_grants: bool,
+    /// Whether the server grants no more locks, so that an operator can remove the module.
+    pub retire: bool,
     /// The longest lease that a client can request.
     pub max_ttl: Millis,
     /// Whether the server is part of a cluster.
@@ -37,6 +39,7 @@ impl Default for Settings {
             replicate_queue: false,
             quarantine: false,
             confirm_grants: false,
+            retire: false,
             max_ttl: Millis::new(24 * 3_600_000),
             is_cluster: false,
         }

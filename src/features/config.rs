@@ -2,57 +2,70 @@
 //!
 //! Changing a setting affects new requests, but not existing holds.
 
-use crate::features::{confirm, quarantine, recovery};
+use crate::features::{confirm, quarantine, recovery, retirement};
 use crate::server::Context;
 use crate::server::setting::{Kind, Setting, register as register_settings};
 use crate::server::socket;
 use crate::state;
-use redis_lock_core::Millis;
+use redis_lock_core::{Millis, Settings};
+use std::ffi::CStr;
 
 const SETTINGS: &[Setting] = &[
     Setting {
         name: c"max-ttl-ms",
         kind: Kind::Number { default: 24 * 3_600_000, min: 1, max: Millis::MAX.get() as i64 },
         get: || state::max_ttl().get() as i64,
-        set: |value| state::configure(|settings| settings.max_ttl = Millis::new(value as u64)),
+        set: |value| change(|settings| settings.max_ttl = Millis::new(value as u64)),
     },
     Setting {
         name: c"max-waiters",
         kind: Kind::Number { default: 10_000, min: 0, max: 10_000_000 },
         get: || state::read(|engine| engine.settings().max_waiters as i64),
-        set: |value| state::configure(|settings| settings.max_waiters = value as usize),
+        set: |value| change(|settings| settings.max_waiters = value as usize),
     },
     Setting {
         name: c"max-queued",
         kind: Kind::Number { default: 1_000_000, min: 0, max: 100_000_000 },
         get: || state::read(|engine| engine.settings().max_queued as i64),
-        set: |value| state::configure(|settings| settings.max_queued = value as usize),
+        set: |value| change(|settings| settings.max_queued = value as usize),
     },
     Setting {
         name: c"deadlock-check",
         kind: Kind::Bool { default: true },
         get: || i64::from(state::read(|engine| engine.settings().deadlock_check)),
-        set: |value| state::configure(|settings| settings.deadlock_check = value != 0),
+        set: |value| change(|settings| settings.deadlock_check = value != 0),
     },
     Setting {
         name: c"replicate-queue",
         kind: Kind::Bool { default: false },
         get: || i64::from(state::read(|engine| engine.settings().replicate_queue)),
-        set: |value| state::configure(|settings| settings.replicate_queue = value != 0),
+        set: |value| change(|settings| settings.replicate_queue = value != 0),
     },
     Setting {
         name: c"quarantine",
         kind: Kind::Bool { default: false },
         get: || i64::from(state::read(|engine| engine.settings().quarantine)),
-        set: |value| state::configure(|settings| settings.quarantine = value != 0),
+        set: |value| change(|settings| settings.quarantine = value != 0),
     },
     Setting {
         name: c"confirm-grants",
         kind: Kind::Bool { default: false },
         get: || i64::from(state::read(|engine| engine.settings().confirm_grants)),
-        set: |value| state::configure(|settings| settings.confirm_grants = value != 0),
+        set: |value| change(|settings| settings.confirm_grants = value != 0),
+    },
+    Setting {
+        name: c"retire",
+        kind: Kind::Bool { default: false },
+        get: || i64::from(retirement::is_on()),
+        set: |value| retirement::set(value != 0),
     },
 ];
+
+#[allow(clippy::unnecessary_wraps, reason = "this is the result of `Setting::set`")]
+fn change(setting: impl FnOnce(&mut Settings)) -> Result<(), &'static CStr> {
+    state::configure(setting);
+    Ok(())
+}
 
 /// Registers the settings, and reads their values from redis.conf.
 pub fn register(ctx: Context<'_>) -> Result<(), String> {

@@ -6,3 +6,4 @@ pub mod config;
 pub mod confirm;
 pub mod quarantine;
 pub mod recovery;
+pub mod retirement;

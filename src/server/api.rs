@@ -6,7 +6,7 @@ use std::ffi::{CStr, c_char, c_int, c_longlong, c_void};
 use std::marker::PhantomData;
 use std::num::NonZeroU64;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicPtr, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
 /// Returns a function of the module API.
 macro_rules! server {
@@ -74,10 +74,14 @@ pub(super) fn missing_function() -> Option<&'static str> {
         RedisModule_UnblockClient RedisModule_GetRandomBytes RedisModule_RegisterCommandFilter
         RedisModule_UnregisterCommandFilter RedisModule_CommandFilterArgsCount
         RedisModule_CommandFilterArgGet RedisModule_CommandFilterArgDelete
-        RedisModule_CommandFilterArgReplace
+        RedisModule_CommandFilterArgReplace RedisModule_GetTypeMethodVersion RedisModule_Scan
+        RedisModule_ScanCursorCreate RedisModule_ScanCursorDestroy
     }
     None
 }
+
+/// The number of values of the module's data type that the server has not freed.
+pub(super) static VALUES: AtomicU64 = AtomicU64::new(0);
 
 pub(super) const OK: c_int = raw::REDISMODULE_OK as c_int;
 pub(super) const ERR: c_int = raw::REDISMODULE_ERR as c_int;
@@ -469,7 +473,7 @@ impl ValueType {
         Self(AtomicPtr::new(std::ptr::null_mut()))
     }
 
-    fn as_ptr(&self) -> *mut raw::RedisModuleType {
+    pub(super) fn as_ptr(&self) -> *mut raw::RedisModuleType {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -505,7 +509,9 @@ impl Key<'_> {
         let value = std::ptr::without_provenance_mut::<c_void>(value.get() as usize);
         // SAFETY: the caller has opened the key with `Access::Write`. Nothing dereferences the
         // value.
-        unsafe { server!(RedisModule_ModuleTypeSetValue)(self.raw, of_type.as_ptr(), value) };
+        let result =
+            unsafe { server!(RedisModule_ModuleTypeSetValue)(self.raw, of_type.as_ptr(), value) };
+        VALUES.fetch_add(u64::from(result == OK), Ordering::Relaxed);
     }
 
     pub fn delete(&self) {

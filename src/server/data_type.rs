@@ -1,7 +1,7 @@
 //! The module's data type. The server expects a pointer as the value of a key, but the module
 //! stores a 64-bit number instead.
 
-use super::api::{Context, ERR, Name, OK, ValueType, long, server, slice};
+use super::api::{Context, ERR, Name, OK, VALUES, ValueType, long, server, slice};
 use super::guarded_callback::guarded;
 use super::propagate::Word;
 use redis_module::raw;
@@ -41,8 +41,26 @@ thread_local! {
     static IS_MAIN_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Registers a data type, and stores the server's pointer to it in `of_type`.
-pub fn register<V: Value>(ctx: Context<'_>, of_type: &ValueType) -> Result<(), &'static str> {
+/// Returns the number of keys of the data type. Includes deleted keys that a background thread has
+/// not freed yet.
+pub fn count() -> u64 {
+    VALUES.load(Ordering::Relaxed)
+}
+
+/// Returns whether the server leaves a module out of an RDB file if it writes no auxiliary data.
+/// Redis 7.0 does not.
+pub fn omits_empty_data() -> bool {
+    // SAFETY: the function has no arguments.
+    unsafe { server!(RedisModule_GetTypeMethodVersion)() >= 5 }
+}
+
+/// Registers a data type, and stores the server's pointer to it in `of_type`. Without
+/// `saves_module`, the server reads auxiliary data, but never asks for it.
+pub fn register<V: Value>(
+    ctx: Context<'_>,
+    of_type: &ValueType,
+    saves_module: bool,
+) -> Result<(), &'static str> {
     IS_MAIN_THREAD.set(true);
     let mut methods = raw::RedisModuleTypeMethods {
         version: u64::from(raw::REDISMODULE_TYPE_METHOD_VERSION),
@@ -53,7 +71,7 @@ pub fn register<V: Value>(ctx: Context<'_>, of_type: &ValueType) -> Result<(), &
         digest: Some(digest::<V>),
         free: Some(free::<V>),
         aux_load: Some(load_module::<V>),
-        aux_save: Some(save_module::<V>),
+        aux_save: saves_module.then_some(save_module::<V>),
         aux_save_triggers: raw::REDISMODULE_AUX_BEFORE_RDB as c_int,
         free_effort: None,
         unlink: None,
@@ -63,7 +81,7 @@ pub fn register<V: Value>(ctx: Context<'_>, of_type: &ValueType) -> Result<(), &
         free_effort2: None,
         unlink2: Some(unlink::<V>),
         copy2: None,
-        aux_save2: Some(save_module_if_needed::<V>),
+        aux_save2: saves_module.then_some(save_module_if_needed::<V>),
     };
     // SAFETY: `Context` guarantees a valid pointer. The server copies the name and the callbacks of
     // the data type.
@@ -194,6 +212,7 @@ impl Digest {
 unsafe extern "C" fn load<V: Value>(file: *mut raw::RedisModuleIO, version: c_int) -> *mut c_void {
     let load = || if version == V::VERSION { V::load(&mut Reader(file)) } else { None };
     let value = guarded(load).flatten();
+    VALUES.fetch_add(u64::from(value.is_some()), Ordering::Relaxed);
     value.map_or(std::ptr::null_mut(), |value| {
         std::ptr::without_provenance_mut(value.get() as usize)
     })
@@ -232,9 +251,10 @@ unsafe extern "C" fn unlink<V: Value>(_key: *mut raw::RedisModuleKeyOptCtx, valu
 }
 
 /// Frees a value, and reports its removal. If a key has already expired when the server loads it,
-/// the server calls only `free`, without `unlink`. On a background thread, this function does
-/// nothing: the server has already reported the removal by calling `unlink` or sending an event.
+/// the server calls only `free`, without `unlink`. On a background thread, this function only
+/// counts: the server has already reported the removal by calling `unlink` or sending an event.
 unsafe extern "C" fn free<V: Value>(value: *mut c_void) {
+    VALUES.fetch_sub(1, Ordering::Relaxed);
     if IS_MAIN_THREAD.get() {
         guarded(|| V::removed(value as u64));
     }

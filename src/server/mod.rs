@@ -23,6 +23,7 @@ pub mod propagate;
 pub mod replication;
 pub mod reply;
 mod request;
+pub mod scan;
 pub mod setting;
 pub mod socket;
 pub mod timer;

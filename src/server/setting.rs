@@ -11,8 +11,8 @@ pub struct Setting {
     pub kind: Kind,
     /// Returns the value. For a yes/no setting, 1 means yes.
     pub get: fn() -> i64,
-    /// Sets the value. The server has already checked that the value is in range.
-    pub set: fn(i64),
+    /// Sets the value, or says why that is impossible. The server has already checked the range.
+    pub set: fn(i64) -> Result<(), &'static CStr>,
 }
 
 /// The type and range of a setting.
@@ -103,18 +103,27 @@ unsafe extern "C" fn set_number(
     _name: *const c_char,
     value: c_longlong,
     data: *mut c_void,
-    _error: *mut *mut raw::RedisModuleString,
+    error: *mut *mut raw::RedisModuleString,
 ) -> c_int {
     // SAFETY: `data` is the setting that `register` passed to the server.
-    guarded(|| (unsafe { setting(data) }.set)(value)).map_or(ERR, |()| OK)
+    match guarded(|| (unsafe { setting(data) }.set)(value)) {
+        Some(Ok(())) => OK,
+        Some(Err(text)) => {
+            let (ctx, length) = (std::ptr::null_mut(), text.count_bytes());
+            // SAFETY: the server passes a valid `error`, and frees the string in it.
+            unsafe { *error = server!(RedisModule_CreateString)(ctx, text.as_ptr(), length) };
+            ERR
+        }
+        None => ERR,
+    }
 }
 
 unsafe extern "C" fn set_bool(
-    _name: *const c_char,
+    name: *const c_char,
     value: c_int,
     data: *mut c_void,
-    _error: *mut *mut raw::RedisModuleString,
+    error: *mut *mut raw::RedisModuleString,
 ) -> c_int {
-    // SAFETY: `data` is the setting that `register` passed to the server.
-    guarded(|| (unsafe { setting(data) }.set)(i64::from(value))).map_or(ERR, |()| OK)
+    // SAFETY: the server passes the same pointers to both functions.
+    unsafe { set_number(name, value.into(), data, error) }
 }

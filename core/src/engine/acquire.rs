@@ -42,6 +42,9 @@ impl Engine {
         if held == keys.len() {
             return self.acquire_again(now, keys, request);
         }
+        if self.settings.retire {
+            return Err(Refusal::Retired);
+        }
         if keys.iter().any(|at| self.cancelled.contains(now.boot, at, owner)) {
             return Ok(Reply::Nil);
         }

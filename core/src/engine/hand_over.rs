@@ -106,6 +106,9 @@ impl Engine {
 
     /// Grants a waiter the locks of all its keys, and replies to its connections.
     fn grant_waiter(&mut self, now: Now, keys: &mut [KeyRef<'_>], id: WaiterId) {
+        if self.settings.retire {
+            return self.dismiss(id, &Reply::Refused(Refusal::Retired));
+        }
         // A waiter that has timed out stays in its queues until the next `Event::TimeOut`.
         if self.queues.waiter(id).is_some_and(|waiter| waiter.is_gone(now.boot)) {
             self.queues.dismiss(id);

@@ -137,8 +137,11 @@ impl Engine {
     /// Returns whether [`Recover::Talk`] may have something to do.
     pub fn has_to_talk(&self, now: BootTime) -> bool {
         let (recovery, pace) = (&self.role.recovery, &self.role.pace);
+        // The replicas of a retired master may run without the module, and notes would become keys.
+        let has_retired = self.settings.retire && self.locks() == 0;
         self.settings.confirm_grants
             && self.role.is_master
+            && !has_retired
             && (recovery.is_busy(now) || pace.is_question_due(now, recovery))
     }
 }

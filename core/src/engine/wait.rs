@@ -94,6 +94,10 @@ impl Engine {
     pub(super) fn time_out(&mut self, now: Now, max: usize, is_paused: bool) {
         self.refuse_withheld(|deadline| deadline <= now.boot);
         for _ in 0..max {
+            if let Some(id) = self.next_to_retire() {
+                self.dismiss(id, &Reply::Refused(Refusal::Retired));
+                continue;
+            }
             let Some(id) = self.queues.take_due(now.boot) else { break };
             let reply = self.timeout_reply(now, id);
             let queues = self.queues.waiter(id).map(|it| it.queues.clone()).unwrap_or_default();
@@ -109,6 +113,11 @@ impl Engine {
                 }
             }
         }
+    }
+
+    /// Returns a waiter that will never get its lock. A replica leaves its copies to the master.
+    fn next_to_retire(&self) -> Option<WaiterId> {
+        (self.settings.retire && self.role.is_master).then(|| self.queues.any_waiter())?
     }
 
     /// Removes expired queue positions from the front of a key's queue. Returns whether anybody
@@ -149,7 +158,8 @@ impl Engine {
     /// Returns the next time at which the caller must send [`crate::Event::TimeOut`].
     pub fn next_wait_timer(&self) -> Option<BootTime> {
         let withheld = self.connections.withheld().values().next();
-        let times = [self.queues.next_timeout(), withheld.map(|it| it.deadline)];
+        let at_once = self.next_to_retire().map(|_| BootTime::default());
+        let times = [self.queues.next_timeout(), withheld.map(|it| it.deadline), at_once];
         times.into_iter().flatten().min()
     }
 }

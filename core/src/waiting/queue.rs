@@ -174,6 +174,10 @@ impl Queues {
         self.waiters.get(id)
     }
 
+    pub fn any_waiter(&self) -> Option<WaiterId> {
+        self.order.first().map(|it| it.2)
+    }
+
     pub fn all_waiters(&self) -> impl Iterator<Item = &Waiter> {
         (0..self.waiters.count()).filter_map(|id| self.waiter(id))
     }

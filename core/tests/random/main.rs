@@ -349,6 +349,7 @@ impl World {
         let now = self.now;
         let all = all_of(|| self.master.time_out(now, 2));
         self.log(&("time out", &all));
+        self.naive.retire();
         let mut replies = BTreeMap::new();
         for waiter in 0..self.naive.waiters.len() {
             let clients = self.naive.waiters[waiter].connections.iter().map(|it| it.client);
@@ -362,7 +363,7 @@ impl World {
         // The reply tells whether the lock was free and the waiter was next in the queue. If several waits time out at once, their replies depend on the order in which the
         // engine ends the waits. The reference model cannot predict the order of timeouts, so the
         // test copies the engine's replies into the model.
-        if ended > 1 || self.has_swapped {
+        if ended > 1 || (self.has_swapped && !gone.is_empty()) {
             self.naive.replies = all
                 .iter()
                 .filter_map(|(_, effect)| match effect {

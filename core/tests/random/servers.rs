@@ -65,6 +65,7 @@ impl World {
             replicate_queue: self.random.u32(0..4) != 0,
             quarantine: self.random.bool(),
             confirm_grants: self.random.bool(),
+            retire: self.random.u32(0..10) == 0,
             is_cluster: self.random.bool(),
             max_ttl: Millis::new(10_000),
         };

@@ -228,6 +228,9 @@ impl Naive {
         if held.len() == keys.len() {
             return self.acquire_again(&held, spec, raise);
         }
+        if self.settings.retire {
+            return Reply::Refused(Refusal::Retired);
+        }
         let is_cancelled = |(key, who, until): &(Key, Bytes, BootTime)| {
             keys.contains(key) && **who == *owner && self.now < *until
         };
@@ -501,6 +504,10 @@ impl Naive {
     }
 
     fn grant_waiter(&mut self, waiter: usize) {
+        if self.settings.retire {
+            let id = self.waiters[waiter].id;
+            return self.send_away(|it| it.id == id, &Reply::Refused(Refusal::Retired));
+        }
         let waiter = self.waiters.remove(waiter);
         let mut spec = waiter.spec;
         let newest = waiter.connections.iter().map(|it| it.client).max();
@@ -579,6 +586,12 @@ impl Naive {
         let gone = self.waiters.extract_if(.., |waiter| is_meant(waiter));
         let clients = gone.flat_map(|waiter| waiter.connections);
         self.replies.extend(clients.map(|it| (it.client, reply.clone())));
+    }
+
+    /// Ends all waits if the server grants no more locks.
+    pub fn retire(&mut self) {
+        let retire = self.settings.retire;
+        self.send_away(|_| retire, &Reply::Refused(Refusal::Retired));
     }
 
     pub fn make_unavailable(&mut self, key: &Key, reason: Unavailable) {
