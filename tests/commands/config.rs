@@ -16,10 +16,11 @@ fn all_settings_have_their_defaults() {
         CONFIG GET redislock.quarantine         -> [redislock.quarantine, no]
         CONFIG GET redislock.confirm-grants     -> [redislock.confirm-grants, no]
         CONFIG GET redislock.deadlock-check     -> [redislock.deadlock-check, yes]
+        CONFIG GET redislock.retire             -> [redislock.retire, no]
         ",
     );
     let names = Server::start().client().texts("CONFIG GET redislock.*");
-    assert_eq!(names.len(), 2 * 7, "{names:?}");
+    assert_eq!(names.len(), 2 * 8, "{names:?}");
 }
 
 #[test]

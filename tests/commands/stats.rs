@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 31] = [
+const FIELDS: [&str; 32] = [
     "locks",
     "waiters",
     "queued",
@@ -35,6 +35,7 @@ const FIELDS: [&str; 31] = [
     "quarantine_cause",
     "gap_left_ms",
     "note_pages",
+    "retirement",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

@@ -1,0 +1,172 @@
+"""Removes the module by the commands of docs/REMOVE.md while a client writes. KEYS=1000000 sets the amount of data."""
+
+import contextlib
+import os
+import re
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from servers import ROOT, Server, eventually, free_port
+from site_under_test import Site
+
+KEYS = int(os.environ.get("KEYS", "20000"))
+BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/REMOVE.md").read_text(), re.DOTALL)
+RETIRE, WAIT, STOP, EDIT, START, SENTINEL_FAILOVER, CLUSTER_FAILOVER = BLOCKS
+FILL = "for i = ARGV[1], ARGV[2] do redis.call('SET', '{b}' .. i, i, 'PXAT', 4e12 + i) end"
+COUNT = """local n = 0
+for i = ARGV[1], ARGV[2] do
+  local key = '{b}' .. i
+  if redis.call('GET', key) == tostring(i) and redis.call('PEXPIRETIME', key) == 4e12 + i then n = n + 1 end
+end
+return n"""
+
+
+def on_all_keys(server: Server, script: str) -> int:
+    parts = [(first, min(first + 10_000, KEYS) - 1) for first in range(0, KEYS, 10_000)]
+    return sum(server.call("EVAL", script, 1, "{b}", *part) or 0 for part in parts)
+
+
+def type_in(server: Server, block: str, sentinel: Server | None = None) -> str:
+    """Runs a block of the page for this server, and returns the output. The test stands in for systemd."""
+    block = re.sub(r"redis-cli (?!-[ph])", f"redis-cli -p {server.port} ", block).replace("sudo ", "")
+    block = re.sub(r"/etc/redis|/var/lib/redis", str(server.folder), block).replace("sleep 1", "sleep 0.1")
+    if sentinel:
+        block = block.replace("26379", str(sentinel.port)).replace("mymaster", "main")
+    output = ""
+    for part in re.split(r"systemctl (stop|start) redis-server", block):
+        if part == "stop":
+            server.process.terminate()
+            assert server.process.wait(120) == 0
+            assert "CRITICAL" not in (server.folder / "log").read_text()
+        elif part == "start":
+            assert server.start(), (server.folder / "log").read_text()
+        else:
+            output += subprocess.run(
+                ["bash", "-ec", part], capture_output=True, text=True, check=True, timeout=120
+            ).stdout
+    return output
+
+
+@contextlib.contextmanager
+def writing(find_master: Callable[[], int]) -> Iterator[list[int]]:
+    """Yields the numbers that a client has added to a set with success. It keeps its connection until an error."""
+    written: list[int] = []
+    is_over = threading.Event()
+
+    def write() -> None:
+        end, client = time.monotonic() + 600, None
+        for number in range(10**7):
+            if is_over.wait(0.002) or time.monotonic() > end:
+                return
+            try:
+                client = client or redis.Redis("127.0.0.1", find_master(), retry=Retry(NoBackoff(), 0), socket_timeout=30)
+                client.sadd("{b}written", number)
+                written.append(number)
+            except redis.RedisError:
+                client = None
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield written
+    finally:
+        is_over.set()
+        thread.join()
+
+
+def master_of(servers: list[Server]) -> Server:
+    def find() -> Server | None:
+        masters = [server for server in servers if server.client.info()["role"] == "master"]
+        return masters[0] if len(masters) == 1 else None
+
+    master = eventually("one server is the master", find)
+    assert master
+    eventually("the replicas follow", lambda: str(master.client.info()).count("'online'") == len(servers) - 1)
+    return master
+
+
+def remove(servers: list[Server], find_master: Callable[[], int], restart: Callable[[Server, list[str]], None]) -> None:
+    """Follows the page. `restart` takes the master through the given steps."""
+    master = master_of(servers)
+    on_all_keys(master, FILL)
+    for server in servers:
+        server.call("ACL", "SETUSER", "app", "on", "nopass", "+lock.acquire", "+get")
+    assert master.call("LOCK.ACQUIRE", "{b}renamed", "alice", 60000)
+    assert master.call("RENAME", "{b}renamed", "{b}dead")
+    assert master.call("LOCK.ACQUIRE", "{b}held", "alice", 60000)
+
+    def restart_all(*steps: str) -> None:
+        master = master_of(servers)
+        for replica in set(servers) - {master}:
+            type_in(replica, "".join(steps))
+        restart(master, list(steps))
+
+    with writing(find_master) as written:
+        for server in servers:
+            type_in(server, RETIRE)
+        assert master.call("LOCK.EXTEND", "{b}held", "alice", 500, "EXACT") == 1
+        if "restart" in [type_in(server, WAIT).strip().split(":")[1] for server in servers]:
+            restart_all(STOP, START)
+        assert all("done" in type_in(server, WAIT) for server in servers)
+        restart_all(STOP, EDIT, START)
+        master, before = master_of(servers), len(written)
+        eventually("the client writes again", lambda: len(written) > before)
+    assert set(map(str, written)) <= master.call("SMEMBERS", "{b}written")
+    assert on_all_keys(master, COUNT) == KEYS
+    eventually("each has all keys, and no other", lambda: all(it.call("DBSIZE") == KEYS + 1 for it in servers))
+    for server in servers:
+        assert "redislock" not in str(server.call("MODULE", "LIST"))
+        assert "+get" in str(server.call("ACL", "GETUSER", "app"))
+        assert "CRITICAL" not in (server.folder / "log").read_text()
+
+
+def test_one_server_without_persistence_loses_only_the_module(site: Site) -> None:
+    server = site.server
+
+    def restart(master: Server, steps: list[str]) -> None:
+        type_in(master, "".join(steps))
+
+    remove([server], lambda: server.port, restart)
+
+
+def test_a_group_with_sentinel_confirmed_grants_and_another_module_loses_only_ours(site: Site) -> None:
+    site.shell(f"cc -shared -fPIC -o other.so {ROOT}/cli/tests/other_state.c")
+    settings = ["appendonly yes", "redislock.confirm-grants yes", f"loadmodule {site.folder}/other.so"]
+    servers = [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
+    sentinel = site.use_sentinel(2)
+    servers[0].call("NUMBER.ADD")
+
+    def restart(master: Server, steps: list[str]) -> None:
+        eventually("Sentinel sees both replicas", lambda: "down" not in flags() and "disconnected" not in flags())
+        type_in(master, "".join([steps[0], SENTINEL_FAILOVER, *steps[1:]]), sentinel)
+
+    def flags() -> str:
+        return str([it["flags"] for it in sentinel.call("SENTINEL", "REPLICAS", "main")])
+
+    remove(servers, lambda: int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1]), restart)
+    assert [server.call("NUMBER.GET") for server in servers] == [1, 1, 1]
+
+
+def test_a_cluster_loses_only_the_module(site: Site) -> None:
+    buses = [free_port(), free_port()]
+    settings = ["cluster-enabled yes", "appendonly yes", "aof-use-rdb-preamble no"]
+    first, second = servers = [site.add(*settings, f"cluster-port {bus}") for bus in buses]
+    first.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    first.call("CLUSTER", "MEET", "127.0.0.1", second.port, buses[1])
+    eventually("the cluster works", lambda: all("state:ok" in it.call("CLUSTER", "INFO") for it in servers))
+    second.call("CLUSTER", "REPLICATE", first.call("CLUSTER", "MYID"))
+
+    def restart(master: Server, steps: list[str]) -> None:
+        master_of(servers)
+        type_in(second if master is first else first, CLUSTER_FAILOVER)
+        type_in(master, "".join(steps))
+
+    def find_master() -> int:
+        return int(first.call("CLUSTER", "SLOTS")[0][2][1])
+
+    remove(servers, find_master, restart)
