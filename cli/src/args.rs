@@ -1,10 +1,13 @@
 //! The command line. The comments in this file are the help texts.
 
+use crate::time;
 use clap::{ArgGroup, Parser, Subcommand, value_parser};
-use humantime::parse_duration;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The exit code if others hold the lock.
+pub const CONFLICT: u8 = 75;
 
 const ADDRESSES: &str = "\
 Addresses:
@@ -20,7 +23,7 @@ The job gets the variables LOCK_KEY, LOCK_OWNER and LOCK_TOKEN.
 
 The exit status is that of the job, or:
   64  an argument is wrong
-  69  no server can grant the lock
+  69  no server can grant the lock, or the key holds data
   75  others hold the lock
   76  the lock was lost, and the job was stopped
 
@@ -128,10 +131,10 @@ pub struct Run {
     #[arg(short, long, conflicts_with = "wait")]
     pub no_wait: bool,
     /// Wait at most this long, such as 10m [default: no limit]
-    #[arg(short, long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(short, long, value_name = "TIME", value_parser = time::parse)]
     pub wait: Option<Duration>,
     /// The lease: how long the lock stays held after a crash
-    #[arg(short, long, value_name = "TIME", value_parser = parse_duration, default_value = "30s")]
+    #[arg(short, long, value_name = "TIME", value_parser = time::parse, default_value = "30s")]
     pub ttl: Duration,
     /// Share the lock with other shared holders
     #[arg(long, conflicts_with = "limit")]
@@ -143,13 +146,16 @@ pub struct Run {
     #[arg(long, value_name = "NAME")]
     pub owner: Option<String>,
     /// The exit status if others hold the lock; 0 also hides the message
-    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 75)]
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = CONFLICT)]
     pub conflict_exit_code: u8,
-    /// The time between SIGTERM and SIGKILL; at most a third of the lease [default: 5s]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub grace: Option<Duration>,
+    /// The time between SIGTERM and SIGKILL; after a loss, at most a third of the lease
+    #[arg(long, value_name = "TIME", value_parser = time::parse, default_value = "5s")]
+    pub grace: Duration,
+    /// Pass SIGHUP to the job and let it go on, instead of ending it
+    #[arg(long)]
+    pub reload_on_hup: bool,
     /// Keep the lock for this time after the start, even if the job ends earlier
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub at_least: Option<Duration>,
 }
 

@@ -8,3 +8,9 @@ use std::time::Duration;
 pub fn now() -> Duration {
     ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
 }
+
+/// Returns the same time in the unit of `/proc`.
+pub fn ticks() -> u64 {
+    let per_second = u128::from(rustix::param::clock_ticks_per_second());
+    (now().as_nanos() * per_second / 1_000_000_000) as u64
+}

@@ -5,6 +5,7 @@
 mod address;
 mod args;
 mod clock;
+mod command_line;
 mod doctor;
 mod failure;
 mod locks;
@@ -15,13 +16,13 @@ mod release;
 mod run;
 mod server;
 mod show;
+mod time;
 mod top;
 mod watch;
 
 use address::Address;
 use args::{Args, Command, Connection};
-use clap::Parser;
-use failure::{Result, USAGE};
+use failure::Result;
 use output::Output;
 use std::process::ExitCode;
 
@@ -29,12 +30,9 @@ fn main() -> ExitCode {
     if let Some(code) = run::as_helper() {
         return ExitCode::from(code);
     }
-    let args = match Args::try_parse() {
+    let args = match command_line::read() {
         Ok(args) => args,
-        Err(error) => {
-            let _ = error.print();
-            return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
-        }
+        Err(code) => return ExitCode::from(code),
     };
     let out = Output { is_json: args.json };
     ExitCode::from(execute(args, out).unwrap_or_else(|failure| {
@@ -50,7 +48,7 @@ fn main() -> ExitCode {
 fn execute(args: Args, out: Output) -> Result<u8> {
     let address = || Address::read(&args.connection);
     match args.command {
-        Command::Run(job) => return run::run(&address()?, &job, out),
+        Command::Run(job) => return run::run(address()?, &job, out),
         Command::Doctor { key } => return doctor::doctor(&address()?, &key, out),
         Command::List { pattern, waiting } => show::list(&address()?, &pattern, waiting, out),
         Command::Info { key } => show::info(&address()?, key.as_encoded_bytes(), out),

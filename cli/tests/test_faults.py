@@ -35,10 +35,6 @@ class Job:
         return time.monotonic()
 
 
-def status_after(number: int) -> int:
-    return -number if number in (signal.SIGINT, signal.SIGKILL) else 128 + number
-
-
 def parent(stat: Path) -> int | None:
     try:
         return int(stat.read_text().rpartition(") ")[2].split()[1])
@@ -51,7 +47,7 @@ def test_a_signal_ends_the_group_and_frees_the_lock(site: Site, number: int) -> 
     job = Job(site, PLAIN)
     [watcher] = job.watchers()
     os.kill(job.pid, number)
-    assert job.program.wait() == status_after(number)
+    assert job.program.wait() == -number
     assert job.is_gone()
     assert not is_running(watcher)
     assert not site.server.call("EXISTS", "k")
@@ -63,7 +59,7 @@ def test_a_signal_during_the_wait_starts_nothing(site: Site, number: int) -> Non
     job = site.start("redis-lock", "run", "k", "--", "echo", "ran")
     eventually("it waits", lambda: site.server.waiters("k"))
     job.process.send_signal(number)
-    assert job.wait() == status_after(number)
+    assert job.wait() == -number
     job.read("(end of output)")
     eventually("the queue is empty", lambda: not site.server.waiters("k"))
 

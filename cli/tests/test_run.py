@@ -107,7 +107,6 @@ def test_a_process_that_leaves_the_group_is_not_waited_for(site: Site) -> None:
         ("'' -- true", 64, "<KEY>"),
         ("-t 30 k -- true", 64, "time unit needed"),
         ("-t 30ms k -- true", 64, "--ttl"),
-        ("-t 6s --grace 3s k -- true", 64, "a third of the lease"),
         ("-n -w 1s k -- true", 64, "--no-wait"),
         ("--limit 0 k -- true", 64, "--limit"),
         ("{1..65} -- true", 64, "64 keys"),

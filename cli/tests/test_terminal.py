@@ -78,6 +78,27 @@ def test_a_wait_shows_progress_and_ctrl_z_does_not_hang(site: Site, terminal: Te
     terminal.shows("[130]")
 
 
+def test_ctrl_z_in_a_pipeline_stops_nothing(terminal: Terminal) -> None:
+    job = "sh -c 'echo $((6 * 7)); cat gate'"
+    terminal.press(f"mkfifo gate; redis-lock run k -- {job} | tee log; echo status ${{PIPESTATUS[@]}}", "Enter")
+    terminal.shows("42")
+    terminal.press("C-z")
+    terminal.shows("cannot be suspended")
+    terminal.site.shell("echo finished >gate")
+    terminal.shows("finished\nstatus 0 0")
+
+
+def test_a_job_and_a_pager_take_turns_on_the_terminal(terminal: Terminal) -> None:
+    job = "sh -c 'echo $((6 * 7)) >&2; read x; echo $x; cat gate'"
+    pager = "sh -c 'read x; echo got $x; read x </dev/tty; echo got $x >gate; cat'"
+    terminal.press(f"mkfifo gate; redis-lock run k -- {job} | {pager}; echo status ${{PIPESTATUS[@]}}", "Enter")
+    terminal.shows("42")
+    terminal.press("one", "Enter")
+    terminal.shows("got one")
+    terminal.press("two", "Enter")
+    terminal.shows("got two\nstatus 0 0")
+
+
 def test_top_sorts_filters_and_opens(site: Site, terminal: Terminal) -> None:
     for key, owners in ("slow", "ab"), ("crowded", "cde"):
         for owner in owners:

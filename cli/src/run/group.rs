@@ -1,34 +1,59 @@
-//! The process group of the job, and the time at which it must be gone.
+//! The processes of the job, and the time at which they must be gone.
+//!
+//! A job that ends by itself is only its process group. A job that is stopped also includes its strays:
+//! the descendants that have left the group, as those of `su -c`, `timeout` and `setsid` do.
 
-use crate::clock::now;
+use super::processes::{self, Process};
+use crate::clock::{now, ticks};
 use nix::errno::Errno;
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use std::collections::HashSet;
 use std::time::Duration;
+
+/// How often one kill looks for processes that were started during it.
+const MAX_KILL_ROUNDS: usize = 20;
 
 pub struct Group {
     pub id: Pid,
     /// The end of the lease.
     pub deadline: Duration,
-    grace: Duration,
-    grace_end: Duration,
+    /// The process that adopts the job's orphans, while it lives.
+    pub adopter: Option<Pid>,
+    /// The child of the adopter that is not part of the job.
+    pub watcher: Option<Pid>,
+    /// The time between SIGTERM and SIGKILL if the lease is no longer extended.
+    last_grace: Duration,
+    /// The clock ticks between the boot and the start of the job.
+    start: u64,
+    grace_end: Option<Duration>,
+    /// The processes that the last search has found. They stay known if their parents die.
+    known: HashSet<(Pid, u64)>,
 }
 
 impl Group {
-    pub fn new(id: Pid, deadline: Duration, grace: Duration) -> Self {
-        Self { id, deadline, grace, grace_end: Duration::MAX }
+    /// Describes a job that this process is about to start.
+    pub fn new(deadline: Duration, last_grace: Duration) -> Self {
+        let (id, known) = (Pid::this(), HashSet::new());
+        let (adopter, start) = (Some(id), ticks());
+        Self { id, deadline, adopter, watcher: None, last_grace, start, grace_end: None, known }
     }
 
     /// Returns the line that tells the watcher about this group.
     pub fn encode(&self) -> String {
-        format!("{} {} {}\n", self.id, self.deadline.as_millis(), self.grace.as_millis())
+        let Self { id, start, .. } = self;
+        let adopter = self.adopter.map_or(0, Pid::as_raw);
+        let (deadline, grace) = (self.deadline.as_millis(), self.last_grace.as_millis());
+        format!("{id} {adopter} {start} {deadline} {grace}\n")
     }
 
     pub fn decode(line: &str) -> Option<Self> {
-        let mut words = line.split_whitespace();
-        let id = Pid::from_raw(words.next()?.parse().ok()?);
-        let mut time = || words.next()?.parse().ok().map(Duration::from_millis);
-        Some(Self::new(id, time()?, time()?))
+        let words: Vec<_> = line.split_whitespace().collect();
+        let [id, adopter, start, deadline, grace] = words[..] else { return None };
+        let pid = |word: &str| word.parse().ok().filter(|id| *id > 0).map(Pid::from_raw);
+        let time = |word: &str| word.parse().ok().map(Duration::from_millis);
+        let group = Self::new(time(deadline)?, time(grace)?);
+        Some(Self { id: pid(id)?, adopter: pid(adopter), start: start.parse().ok()?, ..group })
     }
 
     /// Does nothing if the group is empty.
@@ -36,32 +61,85 @@ impl Group {
         let _ = killpg(self.id, signal);
     }
 
+    /// Sends a signal to the processes of the group whose parents have ended.
+    pub fn send_to_orphans(&self, signal: Signal) {
+        let is_orphan = |it: &Process| it.group == self.id && Some(it.parent) == self.adopter;
+        processes::all().into_iter().filter(is_orphan).for_each(|it| _ = kill(it.id, signal));
+    }
+
     /// Asks all processes to end, even stopped ones, and begins the grace period.
-    pub fn end(&mut self, signal: Signal) {
-        self.send(signal);
-        self.send(Signal::SIGCONT);
-        self.grace_end = self.grace_end.min(now() + self.grace);
+    pub fn end(&mut self, signal: Signal, grace: Duration) {
+        let end = now().saturating_add(grace);
+        self.grace_end = Some(self.grace_end.map_or(end, |earlier| earlier.min(end)));
+        let strays = self.strays();
+        for signal in [signal, Signal::SIGCONT] {
+            self.send(signal);
+            strays.iter().for_each(|id| _ = kill(*id, signal));
+        }
+    }
+
+    /// Ends a job whose lease is no longer extended.
+    pub fn end_without_lock(&mut self) {
+        self.end(Signal::SIGTERM, self.last_grace);
     }
 
     pub fn is_ending(&self) -> bool {
-        self.grace_end != Duration::MAX
+        self.grace_end.is_some()
     }
 
-    pub fn is_empty(&self) -> bool {
+    /// After the grace period, strays that this user cannot kill no longer count.
+    pub fn is_empty(&mut self) -> bool {
+        let is_late = self.time_left().is_zero();
+        let is_out_of_reach = |id: &Pid| is_late && kill(*id, None) == Err(Errno::EPERM);
         killpg(self.id, None) == Err(Errno::ESRCH)
+            && (!self.is_ending() || self.strays().iter().all(is_out_of_reach))
     }
 
-    /// Returns the time until the group must be killed.
+    /// Returns the time until the job must be killed.
     pub fn time_left(&self) -> Duration {
-        self.deadline.min(self.grace_end).saturating_sub(now())
+        self.deadline.min(self.grace_end.unwrap_or(Duration::MAX)).saturating_sub(now())
     }
 
-    /// Kills the group if its time is over, and returns whether it did.
-    pub fn kill_if_late(&self) -> bool {
+    /// Kills the job if its time is over, and returns whether it did.
+    pub fn kill_if_late(&mut self) -> bool {
         let is_late = self.time_left().is_zero();
         if is_late {
-            self.send(Signal::SIGKILL);
+            self.kill();
         }
         is_late
+    }
+
+    pub fn kill(&mut self) {
+        self.send(Signal::SIGKILL);
+        let mut killed = HashSet::new();
+        for _ in 0..MAX_KILL_ROUNDS {
+            let new: Vec<_> = self.strays().into_iter().filter(|id| killed.insert(*id)).collect();
+            if new.is_empty() {
+                break;
+            }
+            new.into_iter().for_each(|id| _ = kill(id, Signal::SIGKILL));
+        }
+    }
+
+    /// Zombies count, because they may have started a process during the search.
+    pub fn strays(&mut self) -> Vec<Pid> {
+        let all = processes::all();
+        let adopter = all.iter().find(|it| Some(it.id) == self.adopter).copied();
+        // The adopter can also have children of its caller, such as the `tee` of `> >(tee log)`.
+        let is_adopted = |it: &Process| {
+            adopter.is_some_and(|adopter| it.parent == adopter.id && it.group != adopter.group)
+                && (it.start, it.id) >= (self.start, self.id)
+                && Some(it.id) != self.watcher
+        };
+        let (mut job, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| {
+            it.group == self.id || self.known.contains(&(it.id, it.start)) || is_adopted(it)
+        });
+        let mut next = 0;
+        while let Some(parent) = job.get(next).map(|it| it.id) {
+            job.extend(others.extract_if(.., |it| it.parent == parent));
+            next += 1;
+        }
+        self.known = job.iter().map(|it| (it.id, it.start)).collect();
+        job.iter().filter(|it| it.group != self.id).map(|it| it.id).collect()
     }
 }

@@ -1,11 +1,12 @@
 //! Starts the job and its watcher, and notices when they stop or end.
 
 use super::group::Group;
+use super::signals::Request;
 use super::{starter, terminal, watcher};
 use crate::failure::Result;
 use crate::output::Output;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::wait::waitpid;
 use nix::unistd::{Pid, dup, getpgrp};
 use rustix::process::{WaitOptions, wait};
@@ -20,8 +21,10 @@ pub struct Job {
     pub group: Group,
     /// How the group's leader has ended.
     status: Option<ExitStatus>,
+    /// The time between SIGTERM and SIGKILL while the lease is extended.
+    grace: Duration,
     needs_terminal: bool,
-    watcher: Option<Pid>,
+    caller_needs_terminal: bool,
     pipe: (PipeReader, PipeWriter),
 }
 
@@ -31,6 +34,7 @@ impl Job {
         variables: [(&str, String); 3],
         deadline: Duration,
         grace: Duration,
+        last_grace: Duration,
         out: Output,
     ) -> Result<Self> {
         // Adopt the job's orphans. If nobody reaps them, as in many containers, the group never ends.
@@ -41,12 +45,29 @@ impl Job {
         let watcher = Some(start_watcher(&pipe.0)?);
         // Unlike the original, a duplicate stays open in a child.
         let inherited = dup(&pipe.1)?;
-        let mut group = Group::new(Pid::this(), deadline, grace);
+        let mut group = Group::new(deadline, last_grace);
+        group.watcher = watcher;
         let mut starter = helper(starter::ROLE);
         starter.arg(inherited.as_raw_fd().to_string()).arg(group.encode());
         starter.arg(out.is_json.to_string());
         group.id = spawn(starter.args(command).envs(variables))?;
-        Ok(Self { group, status: None, needs_terminal: false, watcher, pipe })
+        // With `stty tostop`, a message from the background would raise this signal again and again.
+        let _ = SigSet::from(Signal::SIGTTOU).thread_block();
+        let (needs_terminal, caller_needs_terminal) = (false, false);
+        Ok(Self { group, status: None, grace, needs_terminal, caller_needs_terminal, pipe })
+    }
+
+    /// Acts on a signal that this process has received.
+    pub fn obey(&mut self, request: Request, signal: Signal, out: Output) {
+        match request {
+            Request::End => self.group.end(signal, self.grace),
+            // The signal would kill the workers and helpers of a daemon that do not expect it.
+            Request::Forward if self.status.is_none() => _ = kill(self.group.id, signal),
+            Request::Forward => self.group.send_to_orphans(signal),
+            // Ctrl-Z has also stopped the other programs of a pipeline.
+            Request::Suspend => resume(getpgrp(), out),
+            Request::Terminal => self.caller_needs_terminal = true,
+        }
     }
 
     pub fn extend(&mut self, deadline: Duration) {
@@ -70,14 +91,19 @@ impl Job {
                 self.note_stop(signal, out);
             } else if id == self.group.id {
                 self.note_end(ExitStatus::from_raw(status.as_raw()));
-            } else if self.watcher.take_if(|it| *it == id).is_some() && status.signaled() {
+            } else if self.group.watcher.take_if(|it| *it == id).is_some() && status.signaled() {
                 self.tell_watcher();
-                self.watcher = Some(start_watcher(&self.pipe.0)?);
+                self.group.watcher = Some(start_watcher(&self.pipe.0)?);
             }
         }
         if self.needs_terminal && terminal::pass(getpgrp(), self.group.id) {
             self.needs_terminal = false;
             self.group.send(Signal::SIGCONT);
+        }
+        let take_terminal = |from| terminal::pass(from, getpgrp());
+        if self.caller_needs_terminal && [self.group.id, getpgrp()].into_iter().any(take_terminal) {
+            self.caller_needs_terminal = false;
+            let _ = killpg(getpgrp(), Signal::SIGCONT);
         }
         self.group.kill_if_late();
         Ok(self.status.filter(|_| self.group.is_empty()))
@@ -86,10 +112,7 @@ impl Job {
     fn note_stop(&mut self, signal: i32, out: Output) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGTTIN | Signal::SIGTTOU) => self.needs_terminal = true,
-            Ok(Signal::SIGTSTP) => {
-                self.group.send(Signal::SIGCONT);
-                out.warn("a job cannot be suspended while it holds a lock");
-            }
+            Ok(Signal::SIGTSTP) => resume(self.group.id, out),
             _ => {}
         }
     }
@@ -100,7 +123,7 @@ impl Job {
         let is_ctrl_c = had_terminal && !self.group.is_ending();
         if status.signal() == Some(Signal::SIGINT as i32) {
             // The background jobs of a shell script ignore Ctrl-C.
-            self.group.end(Signal::SIGTERM);
+            self.group.end(Signal::SIGTERM, self.grace);
             // Ctrl-C has reached only the job, but must stop the caller's script too.
             if is_ctrl_c {
                 let _ = killpg(getpgrp(), Signal::SIGINT);
@@ -112,12 +135,19 @@ impl Job {
 /// No process may outlive the lock, even after an error.
 impl Drop for Job {
     fn drop(&mut self) {
-        self.group.send(Signal::SIGKILL);
+        if !self.group.is_empty() {
+            self.group.kill();
+        }
         terminal::pass(self.group.id, getpgrp());
-        if let Some(watcher) = self.watcher {
+        if let Some(watcher) = self.group.watcher {
             let _ = kill(watcher, Signal::SIGKILL).and_then(|()| waitpid(watcher, None));
         }
     }
+}
+
+fn resume(group: Pid, out: Output) {
+    let _ = killpg(group, Signal::SIGCONT);
+    out.warn("a job cannot be suspended while it holds a lock");
 }
 
 /// Prepares a copy of this program in a new group. The path works even after an upgrade of the file.

@@ -1,43 +1,115 @@
-//! The signals that ask the program to end.
+//! The signals that the program handles, and the status with which it ends.
 
-use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use nix::sys::signal::Signal::{
+    self, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
+};
 use std::future::poll_fn;
+use std::io::Result;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 use tokio::signal::unix::{self, SignalKind};
 
-pub struct Signals(Vec<(Signal, unix::Signal)>);
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    /// End the job, or the wait.
+    End,
+    /// Hand the signal to the job, which goes on.
+    Forward,
+    /// Ctrl-Z.
+    Suspend,
+    /// Another program of this pipeline is stopped until it gets the terminal.
+    Terminal,
+}
+
+struct Listener {
+    signal: Signal,
+    request: Request,
+    stream: unix::Signal,
+    has_arrived: bool,
+}
+
+pub struct Signals {
+    listeners: Vec<Listener>,
+    /// The mask of the signals that the caller ignores, as `nohup` does. They stay ignored.
+    ignored: u64,
+}
 
 impl Signals {
-    /// Leaves alone the signals that the caller ignores, as `nohup` does.
-    pub fn listen() -> std::io::Result<Self> {
-        let status = std::fs::read_to_string("/proc/self/status")?;
+    pub fn listen(reload_on_hup: bool) -> Result<Self> {
+        let status = std::fs::read("/proc/self/status")?;
+        let status = String::from_utf8_lossy(&status);
         let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
         let ignored = mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).unwrap_or_default();
-        let signals = [SIGTERM, SIGINT, SIGHUP, SIGQUIT].into_iter();
-        let signals = signals.filter(|signal| ignored & (1 << (*signal as i32 - 1)) == 0);
-        let listen = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
-        signals.map(listen).collect::<Result<_, _>>().map(Self)
+        let mut signals = Self { listeners: Vec::new(), ignored };
+        signals.add(Request::End, &[SIGTERM, SIGINT, SIGQUIT])?;
+        signals.add(Request::Forward, &[SIGUSR1, SIGUSR2])?;
+        if reload_on_hup {
+            signals.ignored &= !bit(SIGHUP);
+        }
+        signals.add(if reload_on_hup { Request::Forward } else { Request::End }, &[SIGHUP])?;
+        Ok(signals)
     }
 
-    pub async fn next(&mut self) -> Signal {
-        poll_fn(|context| {
-            let mut all = self.0.iter_mut();
-            let arrived =
-                all.find_map(|(signal, it)| it.poll_recv(context).is_ready().then_some(*signal));
-            arrived.map_or(Poll::Pending, Poll::Ready)
-        })
-        .await
+    /// Keeps the terminal from stopping this process, which could then not extend the lease.
+    pub fn refuse_stops(&mut self) -> Result<()> {
+        self.add(Request::Suspend, &[SIGTSTP])?;
+        self.add(Request::Terminal, &[SIGTTIN, SIGTTOU])
+    }
+
+    fn add(&mut self, request: Request, signals: &[Signal]) -> Result<()> {
+        for &signal in signals.iter().filter(|signal| self.ignored & bit(**signal) == 0) {
+            let stream = unix::signal(SignalKind::from_raw(signal as i32))?;
+            self.listeners.push(Listener { signal, request, stream, has_arrived: false });
+        }
+        Ok(())
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<(Request, Signal)> {
+        for listener in &mut self.listeners {
+            if listener.stream.poll_recv(context).is_ready() {
+                listener.has_arrived = true;
+                return Poll::Ready((listener.request, listener.signal));
+            }
+        }
+        Poll::Pending
+    }
+
+    pub async fn next(&mut self) -> (Request, Signal) {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Drops the signals for a job, because none runs yet.
+    pub async fn next_end(&mut self) -> Signal {
+        loop {
+            if let (Request::End, signal) = self.next().await {
+                return signal;
+            }
+        }
+    }
+
+    /// Returns the exit code that a shell reports for this status, or dies by a signal for which a
+    /// shell reports the same. systemd calls a death by SIGTERM or SIGHUP clean, but not the codes 143
+    /// and 129. Bash continues a script unless its child has died by Ctrl-C.
+    pub fn pass_on(mut self, status: ExitStatus) -> u8 {
+        let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default());
+        // systemd can signal all processes at once, so the job may have ended first.
+        while self.poll(&mut Context::from_waker(Waker::noop())).is_ready() {}
+        let has_arrived =
+            |signal| self.listeners.iter().any(|it| it.signal == signal && it.has_arrived);
+        let must_die = match Signal::try_from(code - 128) {
+            Ok(signal @ (SIGTERM | SIGHUP)) => has_arrived(signal),
+            Ok(SIGINT) => status.code().is_none(),
+            _ => false,
+        };
+        // The first process of a container cannot die by its own signal.
+        if must_die && std::process::id() != 1 {
+            let _ = signal_hook::low_level::emulate_default_handler(code - 128);
+        }
+        code as u8
     }
 }
 
-/// Returns the exit code that a shell reports for this status. After SIGINT, dies by that signal
-/// instead, because bash continues a script if its child has handled Ctrl-C.
-pub fn pass_on(status: ExitStatus) -> u8 {
-    // The first process of a container cannot die by its own signal.
-    if status.signal() == Some(SIGINT as i32) && std::process::id() != 1 {
-        let _ = signal_hook::low_level::emulate_default_handler(SIGINT as i32);
-    }
-    status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()) as u8
+fn bit(signal: Signal) -> u64 {
+    1 << (signal as i32 - 1)
 }

@@ -1,6 +1,6 @@
 //! Chooses the process group that can read from the terminal, and that Ctrl-C reaches.
 
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::unistd::{Pid, tcgetpgrp, tcsetpgrp};
 use std::fs::File;
 
@@ -8,9 +8,8 @@ use std::fs::File;
 pub fn pass(from: Pid, to: Pid) -> bool {
     let Ok(terminal) = File::open("/dev/tty") else { return false };
     // SIGTTOU would stop a caller in the background.
-    let stop = SigSet::from(Signal::SIGTTOU);
-    let _ = stop.thread_block();
+    let mask = SigSet::from(Signal::SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK);
     let is_passed = tcgetpgrp(&terminal) == Ok(from) && tcsetpgrp(&terminal, to).is_ok();
-    let _ = stop.thread_unblock();
+    let _ = mask.and_then(|mask| mask.thread_set_mask());
     is_passed
 }

@@ -4,7 +4,7 @@
 //! `redis-lock` dies. `PR_SET_PDEATHSIG` would be simpler, but spares the children of the job.
 
 use super::group::Group;
-use nix::sys::signal::Signal;
+use nix::unistd::Pid;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ pub fn serve() {
         lines.filter_map(|line| Group::decode(&line)).try_for_each(|group| sender.send(group))
     });
     let Ok(mut group) = news.recv() else { return };
+    group.watcher = Some(Pid::this());
     loop {
         match news.recv_timeout(group.time_left().min(TICK)) {
             Ok(newer) => group.deadline = group.deadline.max(newer.deadline),
@@ -28,7 +29,8 @@ pub fn serve() {
             Err(RecvTimeoutError::Disconnected) => break,
         }
     }
-    group.end(Signal::SIGTERM);
+    group.adopter = None;
+    group.end_without_lock();
     while !group.is_empty() && !group.kill_if_late() {
         std::thread::sleep(group.time_left().min(TICK));
     }

@@ -1,0 +1,120 @@
+//! Waits for the lock, and says why it was not granted.
+
+use super::obstacle::{self, Obstacle};
+use crate::address::{Address, Kind};
+use crate::args::{CONFLICT, Run};
+use crate::clock::now;
+use crate::failure::{Failure, NO_SERVER, Result};
+use crate::output::Output;
+use crate::server::find_masters;
+use redis_lock_client::{Error, ErrorKind, Guard, Lock};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const PAUSE: Duration = Duration::from_millis(100);
+const MAX_FAILOVER: Duration = Duration::from_secs(20);
+/// How often a refused request is repeated if nobody holds the lock.
+const MAX_REPEATS: u32 = 5;
+const NO_LOCK: &str = "the key holds another value than a lock (WRONGTYPE)";
+
+pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guard> {
+    let explain_wait = async {
+        sleep(Duration::from_millis(500)).await;
+        // The package would wait for any value to go, and in silence.
+        match obstacle::find(address, &args.keys).await {
+            Some(Obstacle::Data(kind)) => return holds_data(&kind),
+            Some(Obstacle::Value) if !args.no_wait => {
+                out.warn(&format!("{}: waiting, but {NO_LOCK}", args.keys.join(" ")));
+            }
+            _ => {}
+        }
+        let _progress = out.progress("waiting for the lock");
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        acquired = request(address, args, out) => acquired,
+        failure = explain_wait => Err(failure),
+    }
+}
+
+fn lock(address: &Address, args: &Run) -> Result<Lock> {
+    let program = Path::new(&args.job[0]).file_name().unwrap_or_default().to_string_lossy();
+    let mut lock = address.client()?.locks(&args.keys).ttl(args.ttl);
+    lock = lock.name(args.owner.as_deref().unwrap_or(&program));
+    lock = lock.at_least(args.at_least.unwrap_or_default());
+    if let Some(limit) = args.limit {
+        lock = lock.limit(limit);
+    }
+    Ok(if args.shared { lock.shared() } else { lock })
+}
+
+async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guard> {
+    let lock = lock(address, args)?;
+    let wait = args.wait.or(args.no_wait.then_some(Duration::ZERO));
+    // The package gives up at once if it has never reached a master, but a failover may be under way.
+    let patience = match address.kind {
+        Kind::Sentinel { .. } | Kind::Cluster => wait.unwrap_or(MAX_FAILOVER).min(MAX_FAILOVER),
+        Kind::Single | Kind::Majority => Duration::ZERO,
+    };
+    let (start, mut repeats) = (now(), 0);
+    loop {
+        let left = wait.map(|wait| wait.saturating_sub(now() - start));
+        let error = match left.map_or(lock.clone(), |left| lock.clone().wait(left)).acquire().await
+        {
+            Ok(guard) => return Ok(guard),
+            Err(error) => error,
+        };
+        match error.kind() {
+            ErrorKind::Unavailable if now() - start < patience => sleep(PAUSE).await,
+            ErrorKind::NotAcquired => match obstacle::find(address, &args.keys).await {
+                Some(Obstacle::NoHolder) if repeats < MAX_REPEATS => {
+                    repeats += 1;
+                    // Hosts that have split the servers between them must not meet again.
+                    sleep(PAUSE * (now().subsec_micros() % 100) / 100).await;
+                }
+                obstacle => return Err(refusal(obstacle, &error, address, args, out)),
+            },
+            // The address may be that of a sentinel, which `find_masters` explains.
+            ErrorKind::ModuleNotLoaded => return find_masters(address).and(Err(error.into())),
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+/// The exit code 0 hides the message, so it needs a holder.
+fn refusal(
+    obstacle: Option<Obstacle>,
+    error: &Error,
+    address: &Address,
+    args: &Run,
+    out: Output,
+) -> Failure {
+    let code = args.conflict_exit_code;
+    let not_zero = if code == 0 { CONFLICT } else { code };
+    // Only an error reply names its server. The plain refusal of one master is the best proof left.
+    let is_plain = error.server().is_none() && !matches!(address.kind, Kind::Majority);
+    match obstacle {
+        Some(Obstacle::Holder(_)) => Failure::new(code, "others hold the lock"),
+        Some(Obstacle::ExpiringString) => {
+            let text = "the key holds a string that expires: a client of another kind may hold it";
+            if code == 0 {
+                out.warn(&format!("{}: {text}", args.keys.join(" ")));
+            }
+            Failure::new(code, text)
+        }
+        Some(Obstacle::Value) => Failure::new(not_zero, NO_LOCK),
+        Some(Obstacle::Data(kind)) => holds_data(&kind),
+        Some(Obstacle::NoHolder) => {
+            Failure::new(not_zero, "no holder was found, but other requests block the lock")
+        }
+        None if is_plain => Failure::new(code, error),
+        None => Failure::new(not_zero, format!("{error}; LOCK.INFO cannot confirm that")),
+    }
+}
+
+fn holds_data(kind: &str) -> Failure {
+    Failure::new(NO_SERVER, format!("the key holds a {kind}, not a lock: choose another key"))
+}
