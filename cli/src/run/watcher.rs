@@ -17,7 +17,7 @@ pub fn serve() {
     let (sender, news) = channel();
     std::thread::spawn(move || {
         let lines = std::io::stdin().lines().map_while(Result::ok);
-        lines.filter_map(|line| Group::decode(&line)).try_for_each(|group| sender.send(group))
+        lines.filter_map(|line| Group::decode(&line)).try_for_each(|it| sender.send(it).ok())
     });
     let Ok(mut group) = news.recv() else { return };
     group.watcher = Some(Pid::this());
