@@ -2,12 +2,13 @@
 
 use crate::args::Connection;
 use crate::failure::{Failure, Result};
-use redis_lock_client::Client;
 use redis_lock_client::redis::sentinel::{SentinelClientBuilder, SentinelServerType};
 use redis_lock_client::redis::{
-    self, ClientTlsConfig, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo,
-    TlsCertificates, TlsMode,
+    self, ClientTlsConfig, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, TlsCertificates,
+    TlsMode,
 };
+use redis_lock_client::{Client, parse_url};
+use std::env::VarError;
 use std::path::PathBuf;
 
 pub enum Kind {
@@ -26,9 +27,13 @@ pub struct Address {
 
 impl Address {
     pub fn read(args: &Connection) -> Result<Self> {
-        let from_variable = std::env::var("REDIS_URL").ok().filter(|it| !it.is_empty());
-        let url = args.url.as_deref().or(from_variable.as_deref()).unwrap_or("redis://127.0.0.1");
-        let (mut kind, urls) = split(url)?;
+        let url = match (&args.url, std::env::var("REDIS_URL")) {
+            (Some(url), _) => url.clone(),
+            (None, Ok(url)) if !url.is_empty() => url,
+            (None, Err(VarError::NotUnicode(_))) => return Err(invalid("REDIS_URL is not UTF-8")),
+            (None, _) => "redis://127.0.0.1".to_owned(),
+        };
+        let (mut kind, urls) = split(url.trim())?;
         if let (Kind::Sentinel { login, .. }, Some(password)) =
             (&mut kind, read_password(&args.sentinel_password_file)?)
         {
@@ -41,11 +46,14 @@ impl Address {
             root_cert: read(&args.cacert)?,
         };
         let password = read_password(&args.password_file)?;
-        let mut hosts = Vec::new();
+        let mut hosts = Vec::<ConnectionInfo>::new();
         for url in urls {
-            let mut host = url.into_connection_info().map_err(invalid)?;
+            let mut host = parse_url(&url)?;
+            if hosts.iter().any(|other| other.addr() == host.addr()) {
+                return Err(invalid(format!("it names {} twice", host.addr())));
+            }
             let login = host.redis_settings().clone();
-            if args.url.is_some() && login.password().is_some() {
+            if args.url.is_some() && login.password().is_some_and(|it| !it.is_empty()) {
                 return Err(Failure::usage(
                     "other users can see arguments: put the password into REDIS_URL or --password-file",
                 ));
@@ -102,7 +110,15 @@ impl Address {
 fn split(url: &str) -> Result<(Kind, Vec<String>)> {
     let (scheme, rest) =
         url.split_once("://").ok_or_else(|| invalid("it must begin with redis://"))?;
+    if scheme.ends_with("unix") {
+        return Ok((Kind::Single, vec![url.to_owned()]));
+    }
     let (login, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+    // Name this mistake before the others that follow from it.
+    if login.contains(['/', '?', '#']) {
+        parse_url(url)?;
+    }
+    let (rest, query) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
     let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (scheme, kind) = scheme.split_once('+').unwrap_or((scheme, ""));
     let (kind, db, port) = match (kind, path.split_once('/').unwrap_or((path, ""))) {
@@ -119,16 +135,11 @@ fn split(url: &str) -> Result<(Kind, Vec<String>)> {
         }
         _ => return Ok((Kind::Single, vec![url.to_owned()])),
     };
-    let mut urls = Vec::new();
-    for host in hosts.split(',') {
+    let url_of = |host: &str| {
         let port = if host.contains(':') && !host.ends_with(']') { "" } else { port };
-        let url = format!("{scheme}://{login}{host}{port}/{db}");
-        if urls.contains(&url) {
-            return Err(invalid(format!("it names {host} twice")));
-        }
-        urls.push(url);
-    }
-    Ok((kind, urls))
+        format!("{scheme}://{login}{host}{port}/{db}{query}")
+    };
+    Ok((kind, hosts.split(',').map(url_of).collect()))
 }
 
 /// The message leaves out the address, which can contain a password.
@@ -142,8 +153,15 @@ fn read(path: &Option<PathBuf>) -> Result<Option<Vec<u8>>> {
     std::fs::read(path).map(Some).map_err(explain)
 }
 
-/// Ignores what editors add: a byte order mark and the end of the line.
+/// Ignores what editors add: a byte order mark and the end of the line. A space can be part of a
+/// password, so it stays, and a failed login mentions it.
 fn read_password(path: &Option<PathBuf>) -> Result<Option<String>> {
-    let trim = |text: &str| text.trim_matches(['\u{feff}', '\r', '\n']).to_owned();
-    Ok(read(path)?.map(|bytes| trim(&String::from_utf8_lossy(&bytes))))
+    let Some((bytes, path)) = read(path)?.zip(path.as_ref()) else { return Ok(None) };
+    let text = str::from_utf8(&bytes).map(|it| it.trim_matches(['\u{feff}', '\r', '\n']));
+    let problem = match text {
+        Ok("") => "is empty",
+        Ok(password) => return Ok(Some(password.to_owned())),
+        Err(_) => "is not UTF-8",
+    };
+    Err(Failure::usage(format!("the password file {} {problem}", path.display())))
 }

@@ -1,7 +1,7 @@
 //! Reads the replies of LOCK.LIST and LOCK.INFO.
 
 use crate::failure::Result;
-use crate::output::printable;
+use crate::output::{printable, spelling};
 use crate::server::{Server, explain};
 use redis_lock_client::redis::{FromRedisValue, ParsingError, Value, cmd};
 use serde_json::Value as Json;
@@ -50,7 +50,7 @@ impl Fields {
             Value::Nil => Json::Null,
             Value::Int(number) => Json::from(*number),
             Value::Array(_) => self.list(name).iter().map(Self::json).collect(),
-            _ => String::from_utf8(self.bytes(name)).unwrap_or_else(|_| self.text(name)).into(),
+            _ => spelling(&self.bytes(name)).into(),
         };
         self.0.iter().map(|(name, value)| (name.clone(), field(name, value))).collect()
     }
@@ -62,10 +62,15 @@ pub fn module(server: &mut Server) -> Result<Option<Fields>> {
     Ok(modules.into_iter().find(|module| module.text("name") == "redislock"))
 }
 
+/// Returns a pattern that matches only this name.
+pub fn literal(name: &[u8]) -> Vec<u8> {
+    name.iter().flat_map(|byte| [b'\\', *byte]).collect()
+}
+
 /// Calls `each` for all locks of the server whose keys match the pattern.
 pub fn scan(
     server: &mut Server,
-    pattern: &str,
+    pattern: impl AsRef<[u8]>,
     only_waiting: bool,
     mut each: impl FnMut(Fields) -> Result,
 ) -> Result {
@@ -73,7 +78,7 @@ pub fn scan(
     loop {
         let mut list = cmd("LOCK.LIST");
         list.arg(cursor)
-            .arg(("MATCH", pattern, "COUNT", 1_000))
+            .arg(("MATCH", pattern.as_ref(), "COUNT", 1_000))
             .arg(only_waiting.then_some("WAITING"));
         let (next, locks): (u64, Vec<Fields>) = server.call(&list)?;
         locks.into_iter().try_for_each(|lock| each(lock.with("server", server.name.as_bytes())))?;

@@ -1,6 +1,8 @@
 //! Prints for people, or as JSON.
 
 use crate::failure::Result;
+use icu_properties::props::{DefaultIgnorableCodePoint, GeneralCategory};
+use icu_properties::{CodePointMapData, CodePointSetData};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Value, json};
 use std::io::{Write, stderr, stdout};
@@ -13,15 +15,21 @@ pub struct Output {
 }
 
 impl Output {
+    /// Keeps the lines and tabs of `text`, so a name in it must have passed [`printable`].
     pub fn print(self, text: &str, json: &Value) -> Result {
-        Ok(if self.is_json { writeln!(stdout(), "{json}") } else { writeln!(stdout(), "{text}") }?)
+        let text = match self.is_json {
+            true => json_line(json),
+            false => escape(text, |it| is_hidden(it) && !matches!(it, '\n' | '\t')),
+        };
+        Ok(writeln!(stdout(), "{text}")?)
     }
 
-    /// Ignores errors, because a closed stderr must not keep the program from stopping a job.
+    /// Prints one line, whatever the message contains. Ignores errors, because a closed stderr must
+    /// not keep the program from stopping a job.
     pub fn warn(self, message: &str) {
         let _ = match self.is_json {
-            true => writeln!(stderr(), "{}", json!({ "error": message })),
-            false => writeln!(stderr(), "redis-lock: {message}"),
+            true => writeln!(stderr(), "{}", json_line(&json!({ "error": message }))),
+            false => writeln!(stderr(), "redis-lock: {}", escape(message, is_hidden)),
         };
     }
 
@@ -45,19 +53,51 @@ pub fn table(lines: impl IntoIterator<Item = String>) -> String {
     String::from_utf8_lossy(&table.into_inner().unwrap_or_default()).trim_end().to_owned()
 }
 
-/// Escapes control characters, because any client can choose the names of keys and owners.
+/// Escapes what a terminal would obey or not show, because any client can choose the names of keys
+/// and owners.
 pub fn printable(name: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in name.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character.is_control() {
-                true => text.extend(character.escape_default()),
-                false => text.push(character),
-            }
-        }
-        text += &chunk.invalid().escape_ascii().to_string();
+    escape(&spelling(name), is_hidden)
+}
+
+/// Returns a name for JSON: the name itself, with `\xff` for each byte that is not UTF-8.
+pub fn spelling(name: &[u8]) -> String {
+    name.utf8_chunks().map(|it| format!("{}{}", it.valid(), it.invalid().escape_ascii())).collect()
+}
+
+/// Returns whether a character controls the terminal, is invisible, or passes for a plain space.
+fn is_hidden(character: char) -> bool {
+    use GeneralCategory::{Control, Format, LineSeparator, ParagraphSeparator, SpaceSeparator};
+    if character.is_ascii() {
+        return character.is_control();
     }
-    text
+    let category = CodePointMapData::<GeneralCategory>::new().get(character);
+    matches!(category, Control | Format | LineSeparator | ParagraphSeparator | SpaceSeparator)
+        || CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(character)
+}
+
+fn escape(text: &str, needs_escape: impl Fn(char) -> bool) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        match needs_escape(character) {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// People read JSON on terminals too. A parser gets the same values with and without these escapes.
+fn json_line(json: &Value) -> String {
+    let mut line = String::new();
+    for character in json.to_string().chars() {
+        match is_hidden(character) {
+            true => line.extend(
+                character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")),
+            ),
+            false => line.push(character),
+        }
+    }
+    line
 }
 
 /// Formats milliseconds, and leaves out units that are too small to matter.

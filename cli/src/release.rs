@@ -4,7 +4,7 @@ use crate::address::Address;
 use crate::args::Release;
 use crate::failure::{FAILED, Failure, Result};
 use crate::locks::{self, Fields, MAX_LISTED};
-use crate::output::{Output, printable};
+use crate::output::{Output, printable, spelling};
 use crate::server::{Server, masters};
 use redis_lock_client::redis::cmd;
 use serde_json::json;
@@ -29,7 +29,8 @@ pub fn release(address: &Address, which: &Release, out: Output) -> Result {
             let (key, owner) = (printable(&claim.key), printable(&claim.owner));
             let ended = if claim.is_hold { "hold" } else { "wait" };
             let json = json!({
-                "server": server.name, "db": claim.db, "key": key, "owner": owner, "ended": ended,
+                "server": server.name, "db": claim.db, "ended": ended,
+                "key": spelling(&claim.key), "owner": spelling(&claim.owner),
             });
             // Go on even if nobody reads the output.
             result = out.print(&format!("{key}: ended the {ended} of {owner}"), &json);
@@ -40,8 +41,11 @@ pub fn release(address: &Address, which: &Release, out: Output) -> Result {
 
 fn find(server: &mut Server, which: &Release, out: Output) -> Result<Vec<Claim>> {
     let _progress = out.progress("reading the locks");
-    let matches =
-        |fields: &Fields, name| which.glob.as_ref().is_none_or(|it| it.matches(&fields.text(name)));
+    // People copy an owner from the text of `info`, and scripts from its JSON.
+    let matches = |fields: &Fields, name| {
+        let forms = [fields.text(name), spelling(&fields.bytes(name))];
+        which.glob.as_ref().is_none_or(|glob| forms.iter().any(|form| glob.matches(form)))
+    };
     let mut keys = Vec::new();
     match &which.key {
         Some(key) => keys.push((server.db(), key.as_encoded_bytes().to_vec())),
@@ -61,7 +65,7 @@ fn find(server: &mut Server, which: &Release, out: Output) -> Result<Vec<Claim>>
         if which.glob.is_some() && lock.number("waiters") > MAX_LISTED {
             out.warn(&format!(
                 "{}: only the first {MAX_LISTED} waiters are examined",
-                lock.text("key")
+                spelling(&key)
             ));
         }
         for (list, is_hold) in [("held-by", true), ("queue", false)] {

@@ -1,5 +1,7 @@
 //! Finds the servers behind an address, and sends them an operator's commands.
 
+mod login;
+
 use crate::address::{Address, Kind};
 use crate::failure::{FAILED, Failure, NO_SERVER, Result};
 use redis_lock_client::redis::{
@@ -9,7 +11,6 @@ use redis_lock_client::redis::{
 use std::collections::HashMap;
 use std::time::Duration;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Server {
@@ -20,15 +21,25 @@ pub struct Server {
 
 impl Server {
     pub fn connect(host: &ConnectionInfo) -> Result<Self> {
+        Self::connect_to(host, &login::SERVER)
+    }
+
+    /// Connects to a sentinel. `host` has the login of the sentinels.
+    pub fn connect_to_sentinel(host: &ConnectionInfo) -> Result<Self> {
+        Self::connect_to(host, &login::SENTINEL)
+    }
+
+    fn connect_to(host: &ConnectionInfo, role: &login::Role) -> Result<Self> {
         let name = host.addr().to_string();
         let open = || {
-            let client = redis::Client::open(host.clone())?;
-            let connection = client.get_connection_with_timeout(CONNECT_TIMEOUT)?;
+            let connection = login::connect(host)?;
             connection.set_read_timeout(Some(REPLY_TIMEOUT))?;
             connection.set_write_timeout(Some(REPLY_TIMEOUT))?;
             Ok(connection)
         };
-        let connection = open().map_err(|error| explain(&name, &error))?;
+        let connection = open().map_err(|error| {
+            login::explain(host, role, &error).unwrap_or_else(|| explain(&name, &error))
+        })?;
         Ok(Self { name, host: host.clone(), connection })
     }
 
@@ -107,7 +118,8 @@ pub fn find_masters(address: &Address) -> Result<Vec<ConnectionInfo>> {
         Kind::Majority => Ok(address.hosts.clone()),
         Kind::Single | Kind::Cluster => masters_of_cluster(host),
         Kind::Sentinel { name, login } => {
-            let mut sentinel = Server::connect(&host.clone().set_redis_settings(login.clone()))?;
+            let mut sentinel =
+                Server::connect_to_sentinel(&host.clone().set_redis_settings(login.clone()))?;
             let master: Option<(String, u16)> =
                 sentinel.call(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name))?;
             let unknown = format!("{}: the sentinel knows no master '{name}'", sentinel.name);
@@ -116,7 +128,11 @@ pub fn find_masters(address: &Address) -> Result<Vec<ConnectionInfo>> {
         }
     };
     let first = ask(&address.hosts[0]);
-    address.hosts[1..].iter().fold(first, |found, host| found.or_else(|_| ask(host)))
+    // A dead host must not hide that another one has refused the password.
+    let ask_next = |before: Failure, host| {
+        ask(host).map_err(|next| if login::has_failed(&before) { before } else { next })
+    };
+    address.hosts[1..].iter().fold(first, |found, host| found.or_else(|it| ask_next(it, host)))
 }
 
 /// Returns the host itself if it is not part of a cluster.

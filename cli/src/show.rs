@@ -1,10 +1,15 @@
 //! `redis-lock list` and `redis-lock info`
 
+pub mod standstill;
+
 use crate::address::Address;
 use crate::failure::Result;
 use crate::locks::{self, Fields};
 use crate::output::{Output, table, time};
-use crate::server::masters;
+use crate::server::{Server, masters};
+use serde_json::json;
+use standstill::Standstill;
+use std::collections::BTreeSet;
 
 pub const COLUMNS: [&str; 8] =
     ["KEY", "DB", "MODE", "HOLDERS", "AGE", "WAITERS", "LONGEST WAIT", "OLDEST OWNER"];
@@ -55,17 +60,57 @@ pub fn list(address: &Address, pattern: &str, only_waiting: bool, out: Output) -
 
 pub fn info(address: &Address, key: &[u8], out: Output) -> Result {
     for mut server in masters(address)? {
-        if let Some(lock) = locks::read(&mut server, key, None)? {
-            out.print(&describe(&lock), &lock.json())?;
+        let Some(lock) = locks::read(&mut server, key, None)? else { continue };
+        // A user who may read a lock need not have the permissions for these two questions.
+        let standstill = server.info("redislock").ok().map(|info| Standstill::read(&info));
+        let is_held = lock.number("holders") > 0;
+        let other_dbs = if is_held { None } else { other_dbs(&mut server, key).ok() };
+        let mut json = lock.json();
+        json["db"] = json!(server.db());
+        json["other-dbs"] = json!(other_dbs);
+        Standstill::add_to(&mut json, standstill.as_ref());
+
+        let mut facts = Vec::from_iter(standstill.as_ref().and_then(Standstill::text));
+        facts.extend(
+            other_dbs.iter().flatten().map(|db| format!("database {db} has a lock with this key")),
+        );
+        if lock.text("role") == "replica" {
+            facts.push("this server is a replica, and may be behind".to_owned());
         }
+        let mut state = match is_held || facts.is_empty() {
+            true => mode(&lock),
+            false => format!("no holder in database {}", server.db()),
+        };
+        if !is_held && standstill.is_none() {
+            facts.push("cannot check for a quarantine without INFO".to_owned());
+        }
+        if !is_held && other_dbs.is_none() {
+            facts.push("cannot check other databases without LOCK.LIST".to_owned());
+        }
+        facts.iter().for_each(|fact| state += &format!("; {fact}"));
+        out.print(&describe_as(&lock, &state), &json)?;
     }
     Ok(())
 }
 
-/// Describes a reply of LOCK.INFO.
+/// Returns the databases besides that of the address in which somebody holds this key.
+fn other_dbs(server: &mut Server, key: &[u8]) -> Result<BTreeSet<i64>> {
+    let mut dbs = BTreeSet::new();
+    locks::scan(server, locks::literal(key), false, |lock| {
+        dbs.insert(lock.number("db"));
+        Ok(())
+    })?;
+    dbs.remove(&server.db());
+    Ok(dbs)
+}
+
+/// Describes a reply of LOCK.INFO, which alone cannot tell that a lock is free.
 pub fn describe(lock: &Fields) -> String {
-    let mut lines =
-        vec![format!("{} on {}: {}", lock.text("key"), lock.text("server"), mode(lock))];
+    describe_as(lock, &if lock.number("holders") > 0 { mode(lock) } else { "no holder".into() })
+}
+
+fn describe_as(lock: &Fields, state: &str) -> String {
+    let mut lines = vec![format!("{} on {}: {state}", lock.text("key"), lock.text("server"))];
     if lock.number("holders") > 0 {
         lines.push("\nHOLDER\tTOKEN\tAGE\tLEASE LEFT\tSTAGE".to_owned());
     }

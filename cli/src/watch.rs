@@ -2,7 +2,8 @@
 
 use crate::address::Address;
 use crate::failure::{FAILED, Failure, Result};
-use crate::output::{Output, printable};
+use crate::locks::literal;
+use crate::output::{Output, printable, spelling};
 use crate::server::{Server, explain, masters};
 use redis_lock_client::redis::{Msg, cmd};
 use serde_json::json;
@@ -41,9 +42,9 @@ fn check_events(server: &mut Server, enable: bool, out: Output) -> Result {
 }
 
 fn listen(mut server: Server, prefix: &str, out: Output) -> Result {
-    let escaped: String = prefix.chars().flat_map(|character| ['\\', character]).collect();
+    let pattern = [b"__keyspace@*__:", &literal(prefix.as_bytes())[..], b"*"].concat();
     // `psubscribe` of the crate `redis` would hide a refusal.
-    server.call::<()>(cmd("PSUBSCRIBE").arg(format!("__keyspace@*__:{escaped}*")))?;
+    server.call::<()>(cmd("PSUBSCRIBE").arg(pattern))?;
     let failed = |error| explain(&server.name, &error);
     let mut events = server.connection.as_pubsub();
     loop {
@@ -59,11 +60,12 @@ fn listen(mut server: Server, prefix: &str, out: Output) -> Result {
 /// Returns `None` for an event that does not come from a lock.
 fn print(message: &Msg, server: &str, out: Output) -> Option<Result> {
     let event = printable(message.get_payload_bytes().strip_prefix(b"lock.")?);
-    let channel = printable(&message.get_channel::<Vec<u8>>().ok()?);
+    let channel = spelling(&message.get_channel::<Vec<u8>>().ok()?);
     let (db, key) = channel.strip_prefix("__keyspace@")?.split_once("__:")?;
     let db: u32 = db.parse().ok()?;
     #[expect(clippy::disallowed_methods, reason = "people compare this time with their logs")]
     let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
     let json = json!({ "time": time, "server": server, "db": db, "event": event, "key": key });
+    let key = printable(key.as_bytes());
     Some(out.print(&format!("{time}  db {db}  {event:7}  {key}"), &json))
 }

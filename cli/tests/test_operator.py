@@ -2,8 +2,9 @@
 
 import json
 
+import pytest
 from servers import ROOT, eventually
-from site_under_test import PROGRAM, Site
+from site_under_test import PROGRAM, Site, url
 
 
 def ask(site: Site, key: str | bytes, *owners: str, mode: tuple[str, ...] = ()) -> None:
@@ -102,3 +103,62 @@ def test_release_needs_no_replica(site: Site) -> None:
     site.server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")  # refuses LOCK.EXTEND ... EXACT
     assert site.shell("redis-lock release k a").stdout == "k: ended the hold of a\n"
     assert site.server.call("DBSIZE") == 0
+
+
+def test_info_points_to_other_databases(site: Site) -> None:
+    for db, key in (3, "a[1]*"), (4, "a1"):
+        site.shell(f"redis-cli -p {site.server.port} -n {db} LOCK.ACQUIRE '{key}' owner 600000")
+    text = site.shell("redis-lock info 'a[1]*'").stdout
+    assert text.endswith(": no holder in database 0; database 3 has a lock with this key\n")
+    assert [(it["db"], it["other-dbs"]) for it in site.json("info 'a[1]*'")] == [(0, [3])]
+
+
+def test_info_calls_no_lock_free_in_a_quarantine_or_on_a_replica(site: Site) -> None:
+    replica = site.add_replica()
+    text = site.shell(f"redis-lock -u {url(replica)} info k").stdout
+    assert "replica" in text and "free" not in text
+    site.server.kill()
+    assert site.server.start("--redislock.quarantine", "yes")
+    text = site.shell("redis-lock info k").stdout
+    assert "quarantine (start)" in text and "free" not in text
+    assert site.json("info k")[0]["quarantine-left-ms"] > 0
+
+
+def test_info_says_what_it_may_not_check(site: Site) -> None:
+    site.server.call("ACL", "SETUSER", "default", "-info", "-lock.list")
+    text = site.shell("redis-lock info k").stdout
+    assert "cannot check for a quarantine" in text and "cannot check other databases" in text
+    assert [(it["quarantine-left-ms"], it["other-dbs"]) for it in site.json("info k")] == [(None, None)]
+
+
+HIDDEN = "a\x1b[2J\n\x7f\x9b\u202e\u200b\u2028\xa0\u3164\U000e0041é"
+ESCAPED = r"a\u{1b}[2J\n\u{7f}\u{9b}\u{202e}\u{200b}\u{2028}\u{a0}\u{3164}\u{e0041}é"
+
+
+def test_hidden_characters_are_escaped_in_output_and_errors(site: Site) -> None:
+    ask(site, HIDDEN, HIDDEN)
+    for arguments, status in [
+        ("list", 0),
+        (f"info '{HIDDEN}'", 0),
+        (f"run -n '{HIDDEN}' -- true", 75),
+        (f"run k -- '{HIDDEN}'", 127),
+        (f"--password-file '{HIDDEN}' list", 64),
+        (f"release --owner '{HIDDEN[:2]}*'", 0),
+    ]:
+        done = site.shell(f"redis-lock {arguments}", status)
+        assert ESCAPED in done.stdout + done.stderr
+        assert (done.stdout + done.stderr).replace("\n", "").isprintable()
+
+
+@pytest.mark.parametrize(("key", "spelled"), [(HIDDEN.encode(), HIDDEN), (b"\xff\n", "\\xff\n")])
+def test_json_spells_a_name_in_one_way(site: Site, key: bytes, spelled: str) -> None:
+    watch = site.start("redis-lock", "watch", "--enable", "--json")
+    eventually("it listens", lambda: site.server.call("PUBSUB", "NUMPAT"))
+    site.server.call("LOCK.ACQUIRE", key, key, 600_000)
+    word = "$'" + "".join(f"\\x{byte:02x}" for byte in key) + "'"
+    commands = ["list", f"info {word}", "top", f"release {word} --all"]
+    lines = [watch.read(), *(site.shell(f"redis-lock --json {it}").stdout.removesuffix("\n") for it in commands)]
+    assert all(line.isprintable() for line in lines)
+    event, listed, info, top, released = map(json.loads, lines)
+    assert {it["key"] for it in (event, listed, info, top["locks"][0], released)} == {spelled}
+    assert {listed["oldest-owner"], info["held-by"][0]["owner"], released["owner"]} == {spelled}

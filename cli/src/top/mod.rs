@@ -1,12 +1,15 @@
 //! `redis-lock top`
 
+mod columns;
 mod sample;
 mod screen;
+mod signals;
 
 use crate::address::Address;
 use crate::failure::{Failure, Result};
 use crate::locks::Fields;
 use crate::output::Output;
+use crate::show::standstill::Standstill;
 use ratatui::crossterm::event::{self, Event};
 use sample::{Query, Sample, Sampler};
 use screen::Screen;
@@ -27,12 +30,22 @@ pub fn top(address: Address, out: Output) -> Result {
     drop(progress);
     if out.is_json {
         std::thread::sleep(INTERVAL);
-        let Sample { held, waiters, grants_per_s, locks, .. } = sampler.take(&Query::default())?;
+        let Sample { held, waiters, grants_per_s, locks, servers, .. } =
+            sampler.take(&Query::default())?;
         let locks: Vec<_> = locks.iter().map(Fields::json).collect();
-        let json = json!({ "held": held, "waiters": waiters, "grants-per-s": grants_per_s, "locks": locks });
+        let server = |(name, standstill): &(String, Standstill)| {
+            let mut json = json!({ "server": name });
+            Standstill::add_to(&mut json, Some(standstill));
+            json
+        };
+        let json = json!({
+            "held": held, "waiters": waiters, "grants-per-s": grants_per_s, "locks": locks,
+            "servers": servers.iter().map(server).collect::<Vec<_>>(),
+        });
         return out.print("", &json);
     }
     let ((ask, queries), (answer, samples)) = (channel(), channel());
+    signals::defer()?;
     std::thread::spawn(move || keep_sampling(sampler, &queries, &answer));
     let result = show(Screen::new(first), &ask, &samples);
     ratatui::restore();
@@ -61,6 +74,7 @@ fn keep_sampling(
 
 fn show(mut screen: Screen, ask: &Sender<Query>, samples: &Receiver<Result<Sample>>) -> Result {
     let mut terminal = ratatui::try_init()?;
+    std::thread::spawn(signals::restore_and_end);
     while !screen.is_closed {
         samples.try_iter().for_each(|sample| screen.update(sample));
         terminal.draw(|frame| screen.draw(frame))?;

@@ -5,6 +5,7 @@ use crate::clock::now;
 use crate::failure::Result;
 use crate::locks::{self, Fields};
 use crate::server::masters;
+use crate::show::standstill::Standstill;
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -19,10 +20,10 @@ pub const ORDERS: [(&str, &str); 4] = [
 ];
 
 /// The server, the database and the key of a lock.
-pub type Place = (String, i64, Vec<u8>);
+pub type Place = (Vec<u8>, i64, Vec<u8>);
 
 pub fn place(lock: &Fields) -> Place {
-    (lock.text("server"), lock.number("db"), lock.bytes("key"))
+    (lock.bytes("server"), lock.number("db"), lock.bytes("key"))
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -40,6 +41,8 @@ pub struct Sample {
     pub grants_per_s: Option<u64>,
     pub locks: Vec<Fields>,
     pub opened: Option<Fields>,
+    /// The name and the state of each master.
+    pub servers: Vec<(String, Standstill)>,
 }
 
 pub struct Sampler {
@@ -65,17 +68,20 @@ impl Sampler {
         for mut server in masters(&self.address)? {
             let info = server.info("redislock")?;
             let count = |name| info.get::<u64>(&format!("redislock_{name}")).unwrap_or_default();
+            sample.servers.push((server.name.clone(), Standstill::read(&info)));
             sample.held += count("locks");
             sample.waiters += count("waiters") + count("queued");
             grants += count("grants_at_once") + count("grants_after_wait");
-            locks::scan(&mut server, &format!("*{}*", query.filter), false, |lock| {
+            locks::scan(&mut server, format!("*{}*", query.filter), false, |lock| {
                 sample.locks.push(lock);
                 if sample.locks.len() == 10 * MAX_ROWS {
                     keep_first(&mut sample.locks);
                 }
                 Ok(())
             })?;
-            if let Some((_, db, key)) = query.open.as_ref().filter(|it| it.0 == server.name) {
+            if let Some((_, db, key)) =
+                query.open.as_ref().filter(|it| it.0 == server.name.as_bytes())
+            {
                 server.select(*db)?;
                 sample.opened = locks::read(&mut server, key, None)?;
             }

@@ -1,14 +1,17 @@
 //! Draws `top`, and reacts to keys.
 
+use super::columns::{self, wrap};
 use super::sample::{ORDERS, Query, Sample, place};
 use crate::failure::Result;
-use crate::show::{COLUMNS, describe, row};
+use crate::output::printable;
+use crate::show::describe;
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
-use ratatui::style::{Style, Stylize};
-use ratatui::widgets::{Paragraph, Row, Table, TableState};
+use ratatui::style::Stylize;
+use ratatui::text::{Line, Text};
+use ratatui::widgets::{Paragraph, TableState};
 
 #[derive(Default)]
 pub struct Screen {
@@ -57,14 +60,29 @@ impl Screen {
         }
     }
 
-    pub fn draw(&mut self, frame: &mut Frame<'_>) {
-        let [head, body, foot] =
-            Layout::vertical([Length(2), Fill(1), Length(1)]).areas(frame.area());
+    /// Returns the totals or the latest error, and a line for each server that grants nothing.
+    fn head(&self, width: u16) -> Text<'static> {
         let Sample { held, waiters, grants_per_s, .. } = self.sample;
         let grants = grants_per_s.map_or("-".to_owned(), |it| it.to_string());
         let totals = format!("locks {held}   waiters {waiters}   grants per second {grants}");
-        frame.render_widget(self.trouble.clone().map_or(totals.bold(), Stylize::red), head);
-        let filter = &self.query.filter;
+        let standstills = self
+            .sample
+            .servers
+            .iter()
+            .filter_map(|(name, it)| Some(format!("{name}: {}", it.text()?)));
+        let alarms = self.trouble.iter().cloned().chain(standstills);
+        let alarms = alarms.flat_map(|text| wrap(&printable(text.as_bytes()), width));
+        let totals = self.trouble.is_none().then(|| Line::from(totals).bold());
+        totals.into_iter().chain(alarms.map(|line| Line::from(line).red())).collect()
+    }
+
+    pub fn draw(&mut self, frame: &mut Frame<'_>) {
+        let text = self.head(frame.area().width);
+        let height = (text.height() + 1).min(usize::from(frame.area().height / 2)) as u16;
+        let [head, body, foot] =
+            Layout::vertical([Length(height), Fill(1), Length(1)]).areas(frame.area());
+        frame.render_widget(text, head);
+        let filter = printable(self.query.filter.as_bytes());
         let keys = match (&self.query.open, self.is_typing) {
             (Some(_), _) => "↑↓ scroll   Esc back   q quit".to_owned(),
             (None, true) => format!("filter: {filter}_   Enter done   Esc clear"),
@@ -75,28 +93,17 @@ impl Screen {
         frame.render_widget(keys.cyan(), foot);
         match self.sample.opened.as_ref().filter(|_| self.query.open.is_some()) {
             Some(lock) => {
-                frame.render_widget(Paragraph::new(describe(lock)).scroll((self.scroll, 0)), body)
+                let text: Text<'_> =
+                    describe(lock).lines().flat_map(|it| wrap(it, body.width)).collect();
+                frame.render_widget(Paragraph::new(text).scroll((self.scroll, 0)), body)
             }
             None => self.draw_table(frame, body),
         }
     }
 
     fn draw_table(&mut self, frame: &mut Frame<'_>, area: Rect) {
-        let sorted = ORDERS[self.query.order].0;
-        let header =
-            COLUMNS.map(|name| if name == sorted { format!("{name}↓") } else { name.to_owned() });
-        let rows = self.sample.locks.iter().map(|lock| match lock.number("waiters") {
-            0 => Row::new(row(lock)),
-            _ => Row::new(row(lock)).yellow(),
-        });
-        let widths =
-            [Fill(1), Length(3), Length(10), Length(8), Length(8), Length(8), Length(13), Fill(1)];
-        let table = Table::new(rows, widths).header(Row::new(header).bold());
+        let table = columns::table(&self.sample.locks, ORDERS[self.query.order].0, area);
         self.table.selected_mut().get_or_insert(0);
-        frame.render_stateful_widget(
-            table.row_highlight_style(Style::new().reversed()),
-            area,
-            &mut self.table,
-        );
+        frame.render_stateful_widget(table, area, &mut self.table);
     }
 }

@@ -41,6 +41,9 @@ impl fmt::Debug for Client {
 impl Client {
     /// Creates a client for one server, such as `redis://127.0.0.1/`. The client connects when it
     /// is first used.
+    ///
+    /// All constructors leave a string to the crate `redis`, which ignores `?db=2`. Pass a URL that
+    /// can have parameters through [`parse_url`](crate::parse_url).
     pub fn open(address: impl IntoConnectionInfo) -> Result<Self, Error> {
         Ok(Self::new(Topology::Single(server(address)?)))
     }

@@ -143,6 +143,10 @@ pub(crate) fn server(address: impl IntoConnectionInfo) -> Result<ConnectionInfo,
     // TCP_USER_TIMEOUT too.
     #[cfg(target_os = "linux")]
     let tcp = tcp.set_user_timeout(KEEPALIVE * 4);
-    let redis = server.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+    let mut redis = server.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+    // Without a password, the crate `redis` would not log in, and act as `default`.
+    if redis.username().is_some() && redis.password().is_none() {
+        redis = redis.set_password("");
+    }
     Ok(server.set_tcp_settings(tcp).set_redis_settings(redis))
 }

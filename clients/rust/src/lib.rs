@@ -21,6 +21,7 @@
 //!
 //! Use [`Client::open`] for a single server, [`Client::sentinel`] for a replicated master,
 //! [`Client::cluster`] for a cluster, and [`Client::quorum`] for a majority of independent servers.
+//! Pass a URL from a configuration through [`parse_url`], so that it means the same in all packages.
 //! Create one client per process and clone it, because clones share their connections.
 //!
 //! # When a lock is lost
@@ -67,6 +68,7 @@ mod pool;
 mod quorum;
 mod servers;
 mod token;
+mod url;
 mod validity;
 
 pub use client::Client;
@@ -77,3 +79,4 @@ pub use lock::Lock;
 pub use owner::Owner;
 pub use redis;
 pub use token::Token;
+pub use url::parse_url;

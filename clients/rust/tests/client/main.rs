@@ -4,6 +4,7 @@
 #[path = "../../../../tests/support/mod.rs"]
 mod support;
 
+mod addresses;
 #[cfg(feature = "blocking")]
 mod blocking;
 mod cluster;

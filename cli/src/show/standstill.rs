@@ -1,0 +1,42 @@
+//! Reads from `INFO redislock` whether a server grants nothing.
+
+use crate::output::time;
+use redis_lock_client::redis::InfoDict;
+use serde_json::{Value, json};
+
+pub struct Standstill {
+    quarantine_left_ms: i64,
+    /// Older versions of the module do not report it.
+    quarantine_cause: Option<String>,
+    is_stopped: bool,
+}
+
+impl Standstill {
+    pub fn read(info: &InfoDict) -> Self {
+        Self {
+            quarantine_left_ms: info.get("redislock_quarantine_left_ms").unwrap_or_default(),
+            quarantine_cause: info.get("redislock_quarantine_cause"),
+            is_stopped: info.get("redislock_stopped") == Some(1),
+        }
+    }
+
+    /// Returns `None` if the server grants locks.
+    pub fn text(&self) -> Option<String> {
+        let left = time(self.quarantine_left_ms);
+        Some(match self.quarantine_cause.as_deref().unwrap_or("unknown") {
+            _ if self.is_stopped => {
+                "no grants after an internal error: see the server's log".into()
+            }
+            _ if self.quarantine_left_ms == 0 => return None,
+            "replicas" => "quarantine, no grants with more than two replicas".into(),
+            cause => format!("quarantine ({cause}), no grants for up to {left}"),
+        })
+    }
+
+    /// Adds the fields to a JSON object. They are null if the state is unknown.
+    pub fn add_to(json: &mut Value, state: Option<&Self>) {
+        json["quarantine-left-ms"] = json!(state.map(|it| it.quarantine_left_ms));
+        json["quarantine-cause"] = json!(state.map(|it| &it.quarantine_cause));
+        json["stopped"] = json!(state.map(|it| it.is_stopped));
+    }
+}

@@ -1,0 +1,101 @@
+"""Addresses and passwords as people type them."""
+
+import pytest
+import redis
+from site_under_test import Site, url
+
+SECRET = "hunter2"
+COMMANDS = ["list"]
+
+
+def refusal(site: Site, arguments: str, status: int, variables: str = "") -> str:
+    done = site.shell(f"{variables} redis-lock {arguments}", status)
+    assert SECRET not in done.stdout + done.stderr
+    return done.stderr
+
+
+@pytest.mark.parametrize("ending", ["?db=2", "/?db=%32", "/2?db=2", "/2/?protocol=3"])
+def test_the_program_and_redis_py_lock_in_the_same_database(site: Site, ending: str) -> None:
+    site.url += ending
+    with redis.Redis.from_url(site.url) as client:
+        client.execute_command("LOCK.ACQUIRE", "k", "python", 60_000)  # type: ignore[no-untyped-call]
+    site.shell("redis-lock run -n k -- true", 75)
+    assert [(it["db"], it["held-by"][0]["owner"]) for it in site.json("info k")] == [(2, "python")]
+
+
+def test_parameters_count_in_every_kind_of_address(site: Site) -> None:
+    server = site.use("unixsocket s@1", f"user app on >{SECRET} ~* &* +@all", "user default on nopass ~other &* +@all")
+    site.use_sentinel(replicas=0)
+    for address in site.url, url(server), url(server, scheme="redis+majority"), f"unix://{server.folder}/s@1":
+        for login in f"{address}?username=app&password={SECRET}&", address.replace("//", f"//app:{SECRET}@", 1) + "?":
+            site.url = login + "db=2"
+            assert [it["db"] for it in site.json("run k -- redis-lock --json list")] == [2]
+            assert "other users" in refusal(site, f"-u '{site.url}' list", 64)
+        site.url = address + "?socket_timeout=5"
+        assert "socket_timeout" in refusal(site, "list", 64)
+
+
+def test_a_reserved_character_in_a_password_is_named(site: Site) -> None:
+    for scheme in "redis", "redis+sentinel", "redis+cluster", "redis+majority":
+        for character, code in ("/", "%2F"), ("?", "%3F"), ("#", "%23"):
+            site.url = url(site.server, scheme=scheme).replace("//", f"//:{SECRET}{character}{SECRET}@")
+            assert f"{character} as {code}" in refusal(site, "list", 64)
+
+
+def test_an_unreadable_variable_does_not_mean_the_default(site: Site) -> None:
+    assert "REDIS_URL is not UTF-8" in refusal(site, "list", 64, f"REDIS_URL={site.url}/$'\\xff'")
+
+
+def test_a_user_without_a_password_is_not_default(site: Site) -> None:
+    site.server.call("ACL", "SETUSER", "app", "on", "nopass", "~mine", "&*", "+@all")
+    address = site.url.replace("//", "//app@")
+    site.shell(f"redis-lock -u {address} run mine -- true")
+    for command in "info other", "run other -- true":
+        assert "NOPERM" in site.shell(f"redis-lock -u {address} {command}", 69).stderr
+
+
+def test_a_needless_password_works_in_all_commands(site: Site) -> None:
+    site.url = site.url.replace("//", f"//:{SECRET}@")
+    site.shell("redis-lock run k -- redis-lock list")
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_failed_login_names_its_cause(site: Site, command: str) -> None:
+    site.server.call("CONFIG", "SET", "requirepass", SECRET)
+    plain = site.url
+    for site.url in plain, plain + "/2", plain + "?protocol=3":
+        assert "needs a password: use --password-file" in refusal(site, command, 69)
+        assert "does not read REDISCLI_AUTH" in refusal(site, command, 69, f"REDISCLI_AUTH={SECRET}")
+    site.url = plain.replace("//", f"//{SECRET}@")
+    assert "a user but no password" in refusal(site, command, 69)
+    site.url = plain
+    for content, status, cause in [
+        (b"\n", 64, "file is empty"),
+        (SECRET.encode("utf-16"), 64, "file is not UTF-8"),
+        (f"{SECRET} \n".encode(), 69, "ends with a space"),
+        (f" {SECRET}".encode(), 69, "begins with a space"),
+        (f"{SECRET}\nold\n".encode(), 69, "several lines"),
+        (f"{SECRET}3".encode(), 69, "refuses the password or the user"),
+    ]:
+        (site.folder / "file").write_bytes(content)
+        assert cause in refusal(site, f"--password-file file {command}", status)
+    site.server.call("CONFIG", "SET", "requirepass", f"{SECRET} ")
+    site.shell(f"echo '{SECRET} ' >file; redis-lock --password-file file {command}")
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_failed_login_tells_sentinels_from_their_master(site: Site, command: str) -> None:
+    master, dead = site.use(f"requirepass {SECRET}"), site.add()
+    dead.kill()
+    monitor = [f"sentinel monitor main 127.0.0.1 {master.port} 1", f"sentinel auth-pass main {SECRET}"]
+    sentinel = site.add("requirepass watch", *monitor, sentinel=True)
+    site.url = url(sentinel, dead, scheme="redis+sentinel") + "/main"
+    site.shell(f"echo {SECRET} >master; echo watch >sentinel; echo 'watch ' >spaced")
+    for options, cause in [
+        ("--password-file master", "the sentinel needs a password: use --sentinel-password-file"),
+        ("--password-file master --sentinel-password-file spaced", "the sentinel refuses the password, which ends"),
+        ("--sentinel-password-file sentinel", "the server needs a password: use --password-file"),
+        ("--password-file sentinel --sentinel-password-file sentinel", "the server refuses the password"),
+    ]:
+        assert cause in refusal(site, f"{options} {command}", 69)
+    site.shell(f"redis-lock --password-file master --sentinel-password-file sentinel {command}")
