@@ -9,6 +9,7 @@ pub struct Standstill {
     /// Older versions of the module do not report it.
     quarantine_cause: Option<String>,
     is_stopped: bool,
+    is_retired: bool,
 }
 
 impl Standstill {
@@ -17,6 +18,7 @@ impl Standstill {
             quarantine_left_ms: info.get("redislock_quarantine_left_ms").unwrap_or_default(),
             quarantine_cause: info.get("redislock_quarantine_cause"),
             is_stopped: info.get("redislock_stopped") == Some(1),
+            is_retired: info.get::<String>("redislock_retirement").is_some_and(|it| it != "off"),
         }
     }
 
@@ -27,6 +29,7 @@ impl Standstill {
             _ if self.is_stopped => {
                 "no grants after an internal error: see the server's log".into()
             }
+            _ if self.is_retired => "no grants, because the module is retired".into(),
             _ if self.quarantine_left_ms == 0 => return None,
             "replicas" => "quarantine, no grants with more than two replicas".into(),
             cause => format!("quarantine ({cause}), no grants for up to {left}"),
@@ -37,6 +40,7 @@ impl Standstill {
     pub fn add_to(json: &mut Value, state: Option<&Self>) {
         json["quarantine-left-ms"] = json!(state.map(|it| it.quarantine_left_ms));
         json["quarantine-cause"] = json!(state.map(|it| &it.quarantine_cause));
+        json["retired"] = json!(state.map(|it| it.is_retired));
         json["stopped"] = json!(state.map(|it| it.is_stopped));
     }
 }
