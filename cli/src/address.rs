@@ -4,8 +4,8 @@ use crate::args::Connection;
 use crate::failure::{Failure, Result};
 use redis_lock_client::redis::sentinel::{SentinelClientBuilder, SentinelServerType};
 use redis_lock_client::redis::{
-    self, ClientTlsConfig, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, TlsCertificates,
-    TlsMode,
+    self, ClientTlsConfig, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisConnectionInfo,
+    TlsCertificates, TlsMode,
 };
 use redis_lock_client::{Client, parse_url};
 use std::env::VarError;
@@ -52,15 +52,17 @@ impl Address {
             if hosts.iter().any(|other| other.addr() == host.addr()) {
                 return Err(invalid(format!("it names {} twice", host.addr())));
             }
-            let login = host.redis_settings().clone();
+            // Holders always speak protocol 3. In it, a subscription of `watch` would get no reply.
+            let mut login = host.redis_settings().clone().set_protocol(ProtocolVersion::RESP2);
             if args.url.is_some() && login.password().is_some_and(|it| !it.is_empty()) {
                 return Err(Failure::usage(
                     "other users can see arguments: put the password into REDIS_URL or --password-file",
                 ));
             }
             if let Some(password) = &password {
-                host = host.set_redis_settings(login.set_password(password));
+                login = login.set_password(password);
             }
+            host = host.set_redis_settings(login);
             // This opens no connection, but chooses the cryptography for TLS.
             Client::open(host.clone())?;
             if args.cacert.is_some() || args.cert.is_some() {

@@ -66,6 +66,8 @@ def test_a_failed_login_names_its_cause(site: Site, command: str) -> None:
     for site.url in plain, plain + "/2", plain + "?protocol=3":
         assert "needs a password: use --password-file" in refusal(site, command, 69)
         assert "does not read REDISCLI_AUTH" in refusal(site, command, 69, f"REDISCLI_AUTH={SECRET}")
+    for site.url in (url(site.server, scheme=f"redis+{kind}") for kind in ("cluster", "majority")):
+        assert "needs a password: use --password-file" in refusal(site, command, 69)
     site.url = plain.replace("//", f"//{SECRET}@")
     assert "a user but no password" in refusal(site, command, 69)
     site.url = plain

@@ -73,6 +73,7 @@ def test_a_released_holder_hears_of_it(site: Site) -> None:
 
 def test_watch_prints_the_events_of_a_prefix(site: Site) -> None:
     assert "--enable" in site.shell("redis-lock watch", 1).stderr
+    site.url += "?protocol=3"
     watch = site.start("redis-lock", "watch", "--enable", "--json", "a[1]")
     eventually("it listens", lambda: site.server.call("PUBSUB", "NUMPAT"))
     site.shell("redis-lock run a1 -- true; redis-lock run 'a[1]:x' -- true")
