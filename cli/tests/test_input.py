@@ -18,7 +18,7 @@ def refusal(site: Site, arguments: str, status: int, variables: str = "") -> str
 def test_the_program_and_redis_py_lock_in_the_same_database(site: Site, ending: str) -> None:
     site.url += ending
     with redis.Redis.from_url(site.url) as client:
-        client.execute_command("LOCK.ACQUIRE", "k", "python", 60_000)  # type: ignore[no-untyped-call]
+        client.execute_command("LOCK.ACQUIRE", "k", "python", 60_000)
     site.shell("redis-lock run -n k -- true", 75)
     assert [(it["db"], it["held-by"][0]["owner"]) for it in site.json("info k")] == [(2, "python")]
 

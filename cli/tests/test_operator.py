@@ -117,18 +117,21 @@ def test_info_points_to_other_databases(site: Site) -> None:
 def test_info_calls_no_lock_free_in_a_quarantine_or_on_a_replica(site: Site) -> None:
     replica = site.add_replica()
     text = site.shell(f"redis-lock -u {url(replica)} info k").stdout
-    assert "replica" in text and "free" not in text
+    assert "replica" in text
+    assert "free" not in text
     site.server.kill()
     assert site.server.start("--redislock.quarantine", "yes")
     text = site.shell("redis-lock info k").stdout
-    assert "quarantine (start)" in text and "free" not in text
+    assert "quarantine (start)" in text
+    assert "free" not in text
     assert site.json("info k")[0]["quarantine-left-ms"] > 0
 
 
 def test_info_says_what_it_may_not_check(site: Site) -> None:
     site.server.call("ACL", "SETUSER", "default", "-info", "-lock.list")
     text = site.shell("redis-lock info k").stdout
-    assert "cannot check for a quarantine" in text and "cannot check other databases" in text
+    assert "cannot check for a quarantine" in text
+    assert "cannot check other databases" in text
     assert [(it["quarantine-left-ms"], it["other-dbs"]) for it in site.json("info k")] == [(None, None)]
 
 

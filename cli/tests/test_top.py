@@ -35,7 +35,8 @@ def test_top_shows_a_quarantine_while_it_lasts(site: Site, terminal: Terminal) -
     site.server.kill()
     assert site.server.start("--redislock.quarantine", "yes")
     [state] = site.json("top")[0]["servers"]
-    assert state["quarantine-cause"] == "start" and state["quarantine-left-ms"] > 0
+    assert state["quarantine-cause"] == "start"
+    assert state["quarantine-left-ms"] > 0
     start_top(site, terminal)
     terminal.shows(f"127.0.0.1:{site.server.port}: quarantine (start), no grants for up to")
     site.server.call("CONFIG", "SET", "redislock.quarantine", "no")
