@@ -16,7 +16,9 @@ Addresses:
   redis+cluster://HOST,HOST               a cluster
   redis+majority://HOST,HOST,HOST         a majority of independent servers
   unix:///PATH                            a Unix socket
-For TLS, write rediss instead of redis. Only REDIS_URL may contain a password.";
+For TLS, write rediss instead of redis. The parameters are db, username, password
+and protocol=3, as in ?db=2. Only REDIS_URL may contain a password; write its
+characters / ? # & @ % as %2F %3F %23 %26 %40 %25.";
 
 const RUN: &str = "\
 The job gets the variables LOCK_KEY, LOCK_OWNER and LOCK_TOKEN.

@@ -160,6 +160,11 @@ fn masters_of_cluster(host: &ConnectionInfo) -> Result<Vec<ConnectionInfo>> {
     Ok(masters.iter().map(|(name, port)| beside(host, name, *port)).collect())
 }
 
+/// Fails if a sentinel or a master refuses the login, and names the cause.
+pub fn check_login(address: &Address) -> Result {
+    masters(address).err().filter(login::has_failed).map_or(Ok(()), Err)
+}
+
 /// Connects to all servers that grant locks. Of independent servers, a majority is enough.
 pub fn masters(address: &Address) -> Result<Vec<Server>> {
     let mut servers: Vec<_> = find_masters(address)?.iter().map(Server::connect).collect();

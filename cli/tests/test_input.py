@@ -5,7 +5,7 @@ import redis
 from site_under_test import Site, url
 
 SECRET = "hunter2"
-COMMANDS = ["list"]
+COMMANDS = ["list", "run -n k -- true"]
 
 
 def refusal(site: Site, arguments: str, status: int, variables: str = "") -> str:

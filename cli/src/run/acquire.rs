@@ -6,7 +6,7 @@ use crate::args::{CONFLICT, Run};
 use crate::clock::now;
 use crate::failure::{Failure, NO_SERVER, Result};
 use crate::output::Output;
-use crate::server::find_masters;
+use crate::server::{check_login, find_masters};
 use redis_lock_client::{Error, ErrorKind, Guard, Lock};
 use std::path::Path;
 use std::sync::Arc;
@@ -55,10 +55,9 @@ async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guar
     let lock = lock(address, args)?;
     let wait = args.wait.or(args.no_wait.then_some(Duration::ZERO));
     // The package gives up at once if it has never reached a master, but a failover may be under way.
-    let patience = match address.kind {
-        Kind::Sentinel { .. } | Kind::Cluster => wait.unwrap_or(MAX_FAILOVER).min(MAX_FAILOVER),
-        Kind::Single | Kind::Majority => Duration::ZERO,
-    };
+    let can_fail_over = matches!(address.kind, Kind::Sentinel { .. } | Kind::Cluster);
+    let patience = if can_fail_over { MAX_FAILOVER } else { Duration::ZERO };
+    let patience = wait.unwrap_or(patience).min(patience);
     let (start, mut repeats) = (now(), 0);
     loop {
         let left = wait.map(|wait| wait.saturating_sub(now() - start));
@@ -79,6 +78,11 @@ async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guar
             },
             // The address may be that of a sentinel, which `find_masters` explains.
             ErrorKind::ModuleNotLoaded => return find_masters(address).and(Err(error.into())),
+            ErrorKind::Refused => return check_login(address).and(Err(error.into())),
+            // A dead host can hide that another one has refused the password.
+            ErrorKind::Unavailable if can_fail_over => {
+                return check_login(address).and(Err(error.into()));
+            }
             _ => return Err(error.into()),
         }
     }
