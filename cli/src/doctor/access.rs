@@ -1,19 +1,74 @@
-//! Checks the permissions of the user.
+//! Sends the commands of a client, to see what the server refuses.
+//!
+//! The server checks permissions, memory and disk before the module reads the arguments. So the
+//! probes have invalid arguments, and change nothing. ACL DRYRUN would need an administrator.
 
-use super::finding::{Finding, fail, pass, warn};
+use super::finding::{Finding, fail, pass, skip, warn};
 use crate::server::Server;
-use redis_lock_client::redis::cmd;
+use redis_lock_client::redis::{RedisResult, cmd};
+use std::collections::BTreeSet;
 
-/// The server checks permissions before the module reads the arguments. So the probes have invalid
-/// arguments, and change nothing. ACL DRYRUN would need the rights of an administrator.
-pub fn check(mut server: Server, key: &str, has_sentinels: bool) -> Finding {
-    let user = server.host.redis_settings().username().unwrap_or("default").to_owned();
-    let mut refusal = |words: &[&str]| {
-        let error = cmd(words[0]).arg(&words[1..]).exec(&mut server.connection).err()?;
-        (error.code() == Some("NOPERM")).then(|| error.to_string())
+/// The key if the operator names none. No application has a reason to be allowed to use it.
+const DEFAULT_KEY: &str = "redis-lock:doctor";
+
+/// A finding is `None` if the probes could not tell.
+#[derive(Default)]
+pub struct Access {
+    pub writes: Option<Finding>,
+    pub acl: Option<Finding>,
+}
+
+/// Takes the connection, because it ends up subscribed.
+pub fn check(mut server: Server, key: &str, has_sentinels: bool) -> Access {
+    let mut probe = || {
+        let writes = writes(&mut server, key)?;
+        RedisResult::Ok(Access { writes, acl: Some(acl(&mut server, key, has_sentinels)?) })
     };
-    let mut needed = std::collections::BTreeSet::new();
-    for probe in [
+    probe().unwrap_or_else(|error| {
+        let cure = "if CLIENT PAUSE has stopped the writes, wait or run CLIENT UNPAUSE";
+        Access {
+            writes: Some(fail(format!("a LOCK command got no reply: {error}"), cure)),
+            acl: None,
+        }
+    })
+}
+
+/// Returns the first word and the rest of the server's error, or two empty texts.
+fn refusal(server: &mut Server, words: &[&str]) -> RedisResult<(String, String)> {
+    let Err(error) = cmd(words[0]).arg(&words[1..]).exec(&mut server.connection) else {
+        return Ok(Default::default());
+    };
+    match error.code() {
+        Some(code) => Ok((code.to_owned(), error.detail().unwrap_or_default().to_owned())),
+        None => Err(error),
+    }
+}
+
+fn writes(server: &mut Server, key: &str) -> RedisResult<Option<Finding>> {
+    // The second probe has no key, so it needs neither a slot nor the permission for a key.
+    for probe in [["lock.acquire", key, "", "0"], ["lock.macquire", "0", "", "0"]] {
+        let (code, detail) = refusal(server, &probe)?;
+        let cure = match code.as_str() {
+            "MOVED" | "ASK" | "NOPERM" => continue,
+            "ERR" if detail.starts_with("unknown command") => "remove its rename-command line",
+            "ERR" => return Ok(Some(pass("the server passes LOCK.ACQUIRE on to the module"))),
+            "READONLY" => return Ok(Some(pass("refused only because this is a replica"))),
+            "OOM" => "raise maxmemory, or delete keys",
+            "MISCONF" => "free or repair the disk; the server log has the error",
+            "NOREPLICAS" => "connect the replicas, or lower min-replicas-to-write",
+            "CLUSTERDOWN" => "start the failed masters, and assign all slots",
+            _ => "see docs/ERRORS.md",
+        };
+        return Ok(Some(fail(format!("LOCK.ACQUIRE gets {code} {detail}"), cure)));
+    }
+    Ok(None)
+}
+
+fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Finding> {
+    let user = server.host.redis_settings().username().unwrap_or("default").to_owned();
+    let (mut needed, mut useful) = (BTreeSet::new(), BTreeSet::new());
+    let for_key = format!("~{key}");
+    let probes = [
         &["lock.acquire", key, "", "0"][..],
         &["lock.extend", key, "", "0"],
         &["lock.release", key, ""],
@@ -22,23 +77,36 @@ pub fn check(mut server: Server, key: &str, has_sentinels: bool) -> Finding {
         &["lock.mrelease", "1", key, ""],
         &["lock.fence", key, ""],
         &["lock.guard", key, "", "SET", key, ""],
-    ] {
-        needed.extend(refusal(probe).map(|text| match text.contains(" to run ") {
-            true => format!("+{}", probe[0]),
-            false => format!("~{key}"),
-        }));
-    }
+    ];
     // Clients check that the server that a sentinel names is a master.
-    needed.extend(refusal(&["role"]).filter(|_| has_sentinels).and(Some("+role".to_owned())));
-    let tracking = refusal(&["client", "tracking", "off"]).and(Some("+client|tracking"));
-    let channels = refusal(&["subscribe", "doctor:0:grants:0"]).and(Some("+subscribe &*:grants:*"));
-    let useful: Vec<_> = tracking.into_iter().chain(channels).map(String::from).collect();
-    let cure = |rules: Vec<String>| format!("ACL SETUSER {user} {}", rules.join(" "));
-    if !needed.is_empty() {
-        fail(format!("{user} lacks permissions to lock {key}"), cure(Vec::from_iter(needed)))
+    for probe in probes.into_iter().chain(has_sentinels.then_some(&["role"][..])) {
+        let (code, detail) = refusal(server, probe)?;
+        if code == "NOPERM" {
+            let is_command = detail.contains(" to run ");
+            needed.insert(if is_command { format!("+{}", probe[0]) } else { for_key.clone() });
+        } else if detail.starts_with("unknown command") {
+            let text = format!("the server has no command {}", probe[0].to_uppercase());
+            return Ok(fail(text, "remove its rename-command line"));
+        }
+    }
+    for (probe, rule) in [
+        (&["client", "tracking", "off"][..], "+client|tracking"),
+        (&["subscribe", "doctor:0:grants:0"], "+subscribe &*:grants:*"),
+    ] {
+        if matches!(refusal(server, probe)?.0.as_str(), "NOPERM" | "ERR") {
+            useful.insert(rule.to_owned());
+        }
+    }
+    let is_key_unknown = key == DEFAULT_KEY && needed.remove(&for_key);
+    let cure = |rules| format!("ACL SETUSER {user} {}", Vec::from_iter(rules).join(" "));
+    Ok(if !needed.is_empty() {
+        fail(format!("{user} lacks permissions to lock {key}"), cure(needed))
     } else if !useful.is_empty() {
         warn(format!("{user} hears late of grants and losses"), cure(useful))
+    } else if is_key_unknown {
+        let text = format!("{user} may use the commands, but not on every key");
+        skip(text, "name a key of your locks: redis-lock doctor KEY")
     } else {
         pass(format!("{user} may lock {key}, and gets notifications"))
-    }
+    })
 }

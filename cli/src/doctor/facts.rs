@@ -1,42 +1,61 @@
 //! Collects what a server says about itself. Changes nothing on the server.
 
-use super::access;
-use super::finding::Finding;
+use super::access::{self, Access};
+use super::process::Process;
 use crate::clock::now;
 use crate::failure::Result;
 use crate::locks::{self, Fields};
 use crate::server::{Server, beside};
-use redis_lock_client::redis::{ConnectionInfo, InfoDict};
-use std::collections::HashMap;
+use redis_lock_client::redis::{ConnectionInfo, InfoDict, cmd};
+use std::collections::{BTreeMap, HashMap};
 
 pub struct Facts {
     pub host: ConnectionInfo,
     /// The module's entry in MODULE LIST.
     pub module: Option<Fields>,
     pub replicas: Vec<ConnectionInfo>,
-    pub access: Finding,
+    pub access: Access,
     /// The server's wall clock minus the clock of this program.
     pub clock_ms: Option<i64>,
+    /// The number of sentinels that watch this server.
+    pub sentinels: Option<u64>,
+    /// `None` if the server does not run on this machine, or in this container.
+    pub process: Option<Process>,
+    /// Empty if CONFIG is forbidden or renamed.
+    pub settings: BTreeMap<String, String>,
+    /// INFO and CLUSTER INFO. Empty if they are forbidden or renamed.
     info: InfoDict,
-    settings: HashMap<String, String>,
 }
 
 impl Facts {
     pub fn gather(mut server: Server, key: &str, has_sentinels: bool) -> Result<Self> {
         let module = locks::module(&mut server)?;
-        // INFO and CONFIG can be forbidden or renamed.
         let asked = now();
-        let info = server.info("everything").unwrap_or_else(|_| InfoDict::new(""));
+        let mut info: String = server.call(cmd("INFO").arg("everything")).unwrap_or_default();
         let middle_ms = ((asked + now()) / 2).as_millis() as i64;
-        Ok(Self {
+        info += &server.call::<String>(cmd("CLUSTER").arg("INFO")).unwrap_or_default();
+        let info = InfoDict::new(&info);
+        let subscribers: Result<HashMap<String, u64>> =
+            server.call(cmd("PUBSUB").arg("NUMSUB").arg("__sentinel__:hello"));
+        let mut facts = Self {
             host: server.host.clone(),
-            module,
             replicas: server.replicas().unwrap_or_default(),
             clock_ms: info.get::<i64>("server_time_usec").map(|us| us / 1_000 - middle_ms),
+            sentinels: subscribers.ok().map(|it| it.values().sum()),
+            process: Process::find(server.host.addr(), &info),
+            settings: server.settings("*").unwrap_or_default().into_iter().collect(),
+            access: Access::default(),
+            module,
             info,
-            settings: server.settings("*").unwrap_or_default(),
-            access: access::check(server, key, has_sentinels),
-        })
+        };
+        if facts.module.is_some() {
+            facts.access = access::check(server, key, has_sentinels);
+        }
+        Ok(facts)
+    }
+
+    pub fn name(&self) -> String {
+        self.host.addr().to_string()
     }
 
     /// Returns a field of INFO, or a setting.
@@ -48,12 +67,30 @@ impl Facts {
         self.text(name)?.parse().ok()
     }
 
-    pub fn is_on(&self, name: &str) -> bool {
-        self.text(name).is_some_and(|value| value == "yes" || value == "1")
+    /// Returns `None` if the settings are hidden. A setting that this server lacks is off.
+    pub fn is_on(&self, setting: &str) -> Option<bool> {
+        let is_on = self.settings.get(setting).is_some_and(|value| value == "yes");
+        (!self.settings.is_empty()).then_some(is_on)
+    }
+
+    pub fn confirms(&self) -> Option<bool> {
+        let from_info = || Some(self.text("redislock_one_holder")? != "off");
+        self.is_on("redislock.confirm-grants").or_else(from_info)
+    }
+
+    /// Returns whether the server waits for old leases when it may have lost locks.
+    pub fn can_wait(&self) -> Option<bool> {
+        Some(self.confirms()? || self.is_on("redislock.quarantine")?)
     }
 
     /// Returns the master of a replica.
     pub fn master(&self) -> Option<ConnectionInfo> {
         Some(beside(&self.host, &self.text("master_host")?, self.info.get("master_port")?))
+    }
+
+    /// Returns whether both are one server, even under different addresses.
+    pub fn is(&self, other: &Self) -> bool {
+        let id = |facts: &Self| facts.text("run_id").unwrap_or_else(|| facts.name());
+        id(self) == id(other)
     }
 }

@@ -2,7 +2,11 @@
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Level {
+    /// The check does not apply to this server. The report leaves it out.
+    Irrelevant,
     Pass,
+    /// The check could not be made.
+    Skip,
     /// Something can go wrong, but an operator may have chosen the risk.
     Warn,
     /// Locks do not work, or a promise is broken.
@@ -16,8 +20,18 @@ pub struct Finding {
     pub cure: Option<String>,
 }
 
+pub const IRRELEVANT: Finding =
+    Finding { level: Level::Irrelevant, text: String::new(), cure: None };
+
+/// A line of the report: the server, the name of the check, and its result.
+pub type Row = (String, &'static str, Finding);
+
 pub fn pass(text: impl Into<String>) -> Finding {
     Finding { level: Level::Pass, text: text.into(), cure: None }
+}
+
+pub fn skip(text: impl Into<String>, cure: impl Into<String>) -> Finding {
+    Finding { level: Level::Skip, ..warn(text, cure) }
 }
 
 pub fn warn(text: impl Into<String>, cure: impl Into<String>) -> Finding {

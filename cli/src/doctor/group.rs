@@ -1,15 +1,31 @@
 //! Checks that a server fits the other servers.
 
 use super::facts::Facts;
-use super::finding::{Finding, fail, pass, warn};
+use super::finding::{Finding, IRRELEVANT, fail, pass, skip, warn};
 use crate::output::time;
+
+/// A failover breaks a promise if a replica has other values for these than its master.
+pub const VITAL: [&str; 3] =
+    ["redislock.confirm-grants", "redislock.quarantine", "redislock.max-ttl-ms"];
 
 pub struct Group<'facts> {
     /// The server's master, or the server itself.
     pub master: &'facts Facts,
-    /// The server with which all versions and clocks are compared.
-    pub first: &'facts Facts,
+    /// All servers of the address. Versions and clocks are compared with the first one.
+    pub all: &'facts [&'facts Facts],
     pub is_majority: bool,
+    pub has_sentinels: bool,
+}
+
+impl Group<'_> {
+    /// Returns the first of some settings that differs from the master's, and its cure.
+    pub fn difference(&self, facts: &Facts, counts: fn(&str) -> bool) -> Option<(String, String)> {
+        facts.settings.iter().filter(|(name, _)| counts(name)).find_map(|(name, own)| {
+            let master = self.master.settings.get(name).filter(|it| *it != own)?;
+            let text = format!("{name} is {own}, but {master} on the master");
+            Some((text, format!("CONFIG SET {name} {master}")))
+        })
+    }
 }
 
 fn version(facts: &Facts) -> Option<String> {
@@ -18,109 +34,80 @@ fn version(facts: &Facts) -> Option<String> {
 }
 
 pub fn module(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
-    Some(match (version(facts), version(group.first)) {
+    Some(match (version(facts), version(group.all[0])) {
         (None, _) => fail(
             "redis-lock is not loaded",
             "add to redis.conf, and restart: loadmodule /usr/local/lib/redis/modules/libredis_lock.so",
         ),
-        _ if facts.is_on("redislock_stopped") => {
+        _ if facts.number("redislock_stopped") == Some(1) => {
             fail("no locks are granted after an internal error", "restart the server")
         }
         (Some(own), Some(other)) if own != other => warn(
-            format!("version {own}, but {} has {other}", group.first.host.addr()),
+            format!("version {own}, but {} has {other}", group.all[0].name()),
             "install the same version on all servers",
         ),
         (Some(own), _) => pass(format!("version {own}")),
     })
 }
 
-pub fn failover(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
-    // This comes first, because it needs no CONFIG.
-    if let Some(finding) = broken_promise(facts) {
-        return Some(finding);
+pub fn replication(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
+    let replicas = facts.number("connected_slaves")?;
+    let is_replica = facts.master().is_some();
+    if is_replica && facts.text("master_link_status")? != "up" {
+        let cure =
+            "wait if it loads a snapshot; else check replicaof, masterauth and the master's bind";
+        return Some(fail("this replica is not connected to its master", cure));
+    } else if !is_replica && replicas == 0 {
+        return Some(IRRELEVANT);
     }
-    facts.text("redislock.quarantine")?;
-    for name in ["redislock.confirm-grants", "redislock.quarantine", "redislock.max-ttl-ms"] {
-        if let (Some(own), Some(master)) = (facts.text(name), group.master.text(name))
-            && own != master
-        {
-            let text = format!("{name} is {own}, but {master} on the master");
-            return Some(fail(text, format!("CONFIG SET {name} {master}")));
-        }
-    }
-    let replicas = group.master.number("connected_slaves")?;
-    let (needed, has_quarantine) =
-        (facts.number("min-replicas-to-write")?, facts.is_on("redislock.quarantine"));
-    let twice = "a failover can give a lock to two clients";
-    Some(match replicas {
-        _ if needed > 0 && needed >= replicas => fail(
-            "too few replicas for min-replicas-to-write, now or after a failover",
-            format!("CONFIG SET min-replicas-to-write {}", replicas.saturating_sub(1)),
-        ),
-        _ if facts.is_on("redislock.confirm-grants") => confirmed(facts, replicas)?,
-        1.. if group.is_majority => warn(twice, "remove the replicas of independent servers"),
-        0 if group.is_majority && !has_quarantine => fail(
-            "after a restart, this server can vote for a second holder",
-            "CONFIG SET redislock.max-ttl-ms 60000 redislock.quarantine yes",
-        ),
-        0 => pass("no replica is connected"),
-        _ if has_quarantine && needed > 0 => pass("quarantine keeps one holder"),
-        2 => warn(twice, "CONFIG SET redislock.confirm-grants yes"),
-        _ => warn(twice, "use two replicas and redislock.confirm-grants yes"),
+    let has_login = |it: &Facts| it.text("masterauth").is_some_and(|it| !it.is_empty());
+    // Servers are retired one at a time.
+    let counts = |name: &str| match name.strip_prefix("redislock.") {
+        Some(own) => own != "retire" && !VITAL.contains(&name),
+        None => name.starts_with("min-replicas-"),
+    };
+    facts.text("masterauth").and(group.master.text("masterauth"))?;
+    Some(if let Some((text, cure)) = group.difference(facts, counts) {
+        warn(text, cure)
+    } else if !has_login(facts) && group.all.iter().any(|it| has_login(it)) {
+        let text = "other servers have masterauth, so this one may not rejoin after a failover";
+        warn(text, "set masterauth, and masteruser if the others have it")
+    } else if is_replica {
+        pass("connected, with the master's settings for locks")
+    } else {
+        pass(format!("connected replicas: {replicas}"))
     })
 }
 
-/// Passes on the reason in `redislock_one_holder`, unless [`confirmed`] can say more.
-fn broken_promise(facts: &Facts) -> Option<Finding> {
-    let reason = facts.text("redislock_one_holder")?;
-    let replicas = facts.number("connected_slaves")?;
-    let cure = match reason.as_str() {
-        "ok" | "off" => return None,
-        "no replica" | "more than two replicas" if replicas != 2 => return None,
-        "no replica" => "check that the replicas run, and have loaded their data",
-        "more than two replicas" => "remove all but two replicas",
-        "this replica has a replica" => "stop the server that follows this replica",
-        "maxmemory-policy can evict locks" => "CONFIG SET maxmemory-policy noeviction",
-        "cluster-allow-replica-migration is yes" => "CONFIG SET cluster-allow-replica-migration no",
-        "answers do not reach the master" => {
-            "let this replica open a second connection to its master; its log has the error"
-        }
-        "tls-cluster could not be set back" => "make the files of the TLS certificates readable",
-        it if it.ends_with("has been renamed") => {
-            "remove that rename-command from redis.conf, and restart; use ACL rules instead"
-        }
-        _ => "change that setting",
-    };
-    Some(fail(format!("confirmed grants cannot keep their promise: {reason}"), cure))
+/// The sentinels themselves are checked only if the address names them.
+pub fn sentinels(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
+    Some(if group.has_sentinels || !facts.is(group.master) || facts.sentinels? == 0 {
+        IRRELEVANT
+    } else {
+        skip("sentinels watch this server", "use the address redis+sentinel://HOSTS/NAME")
+    })
 }
 
-fn confirmed(facts: &Facts, replicas: u64) -> Option<Finding> {
-    Some(if replicas != 2 {
-        let cure = if replicas < 2 {
-            "add a replica with REPLICAOF"
-        } else {
-            "remove all but two replicas"
-        };
-        fail(
-            format!("redislock.confirm-grants needs 2 replicas, but the master has {replicas}"),
-            cure,
-        )
-    } else if facts.is_on("repl-diskless-sync") && facts.number("repl-diskless-sync-delay")? > 0 {
-        warn(
-            "after a failover, new locks can wait for the delay of a full resynchronization",
-            "CONFIG SET repl-diskless-sync-delay 0",
-        )
-    } else {
-        pass("confirmed grants keep one holder")
+pub fn cluster(facts: &Facts) -> Option<Finding> {
+    const SLOTS: u64 = 16_384;
+    if facts.number("cluster_enabled")? == 0 {
+        return Some(IRRELEVANT);
+    }
+    let (state, served) = (facts.text("cluster_state")?, facts.number("cluster_slots_ok")?);
+    let text = format!("the state is {state}, and {served} of {SLOTS} slots are served");
+    Some(match state == "ok" && served == SLOTS {
+        true => pass(text),
+        false => fail(text, "start the failed masters, and assign all slots"),
     })
 }
 
 pub fn clock(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
     const MAX_DIFFERENCE_MS: i64 = 1_000;
-    let difference_ms = (facts.clock_ms? - group.first.clock_ms?).abs();
-    let text = format!("differs from {} by {}", group.first.host.addr(), time(difference_ms));
+    let first = group.all[0];
+    let difference_ms = (facts.clock_ms? - first.clock_ms?).abs();
+    let text = format!("differs from {} by {}", first.name(), time(difference_ms));
     Some(match difference_ms {
-        _ if std::ptr::eq(facts, group.first) => pass("the reference for other servers"),
+        _ if facts.is(first) => IRRELEVANT,
         ..=MAX_DIFFERENCE_MS => pass(text),
         _ => {
             warn(format!("{text}, so tokens can fall after a failover"), "timedatectl set-ntp true")

@@ -1,103 +1,109 @@
-//! `redis-lock doctor`
+//! `redis-lock doctor`. `docs/DOCTOR.md` is its manual.
 
 mod access;
+mod config_file;
 mod facts;
+mod failover;
 mod finding;
 mod group;
-mod loadmodule;
+mod next_start;
+mod process;
+mod sentinel;
 mod settings;
+mod survey;
 
 use crate::address::{Address, Kind};
 use crate::failure::{FAILED, Result};
-use crate::output::Output;
-use crate::server::{Server, find_masters};
+use crate::output::{Output, printable};
+use crate::server::find_masters;
 use facts::Facts;
-use finding::{Finding, Level, fail, warn};
+use finding::{Finding, Level, Row, skip};
 use group::Group;
-use redis_lock_client::redis::ConnectionInfo;
 use serde_json::json;
+use survey::Survey;
 
 /// A check returns `None` if the server does not show what the check needs.
 type Check = fn(&Facts, &Group<'_>) -> Option<Finding>;
 
-const CHECKS: [(&str, Check); 13] = [
+const CHECKS: &[(&str, Check)] = &[
     ("module", group::module),
-    ("loadmodule", |facts, _| loadmodule::check(facts)),
+    ("retire", |facts, _| settings::retire(facts)),
+    ("writes", |facts, _| facts.access.writes.clone()),
+    ("loadmodule", |facts, _| next_start::loadmodule(facts)),
+    ("saved", |facts, _| next_start::saved(facts)),
+    ("directory", next_start::directory),
     ("appendonly", |facts, _| settings::appendonly(facts)),
     ("appendfsync", |facts, _| settings::appendfsync(facts)),
+    ("aof-preamble", |facts, _| settings::preamble(facts)),
     ("snapshots", |facts, _| settings::snapshots(facts)),
     ("eviction", |facts, _| settings::eviction(facts)),
-    ("failover", group::failover),
+    ("memory", |facts, _| settings::memory(facts)),
+    ("replication", group::replication),
+    ("failover", failover::failover),
+    ("max-ttl", |facts, _| failover::max_ttl(facts)),
+    ("tls", |facts, _| failover::tls(facts)),
+    ("sentinels", group::sentinels),
+    ("cluster", |facts, _| group::cluster(facts)),
     ("quarantine", |facts, _| settings::quarantine(facts)),
     ("tcp-keepalive", |facts, _| settings::keepalive(facts)),
     ("timeout", |facts, _| settings::timeout(facts)),
     ("maxclients", |facts, _| settings::maxclients(facts)),
-    ("acl", |facts, _| Some(facts.access.clone())),
+    ("max-queued", |facts, _| settings::max_queued(facts)),
+    ("acl", |facts, _| facts.access.acl.clone()),
     ("clock", group::clock),
 ];
 
 pub fn doctor(address: &Address, key: &str, out: Output) -> Result<u8> {
     let progress = out.progress("asking the servers");
-    let mut findings = Vec::new();
     let has_sentinels = matches!(address.kind, Kind::Sentinel { .. });
-    let mut visit = |host: &ConnectionInfo| {
-        let facts =
-            Server::connect(host).and_then(|server| Facts::gather(server, key, has_sentinels));
-        let unreachable =
-            |text| fail(text, "start the server, or correct the address or the login");
-        facts
-            .map_err(|it| {
-                findings.push((host.addr().to_string(), "connection", unreachable(it.message)))
-            })
-            .ok()
-    };
-    let mut groups = Vec::new();
-    for host in find_masters(address)? {
-        let Some(named) = visit(&host) else { continue };
-        let master = named.master().and_then(|host| visit(&host)).unwrap_or(named);
-        let replicas: Vec<_> = master.replicas.iter().filter_map(&mut visit).collect();
-        groups.push((master, replicas));
-    }
-    drop(progress);
-    for (master, replicas) in &groups {
-        let is_majority = matches!(address.kind, Kind::Majority);
-        let group = Group { master, first: &groups[0].0, is_majority };
-        for facts in [master].into_iter().chain(replicas) {
-            let name = facts.host.addr().to_string();
-            findings.extend(
-                examine(facts, &group).into_iter().map(|(check, it)| (name.clone(), check, it)),
-            );
+    let is_majority = matches!(address.kind, Kind::Majority);
+    let mut survey = Survey { key, has_sentinels, missed: Vec::new() };
+    let groups: Vec<_> = find_masters(address)?.iter().map(|host| survey.group(host)).collect();
+    let all: Vec<_> = groups.iter().flatten().collect();
+    let mut rows = survey.missed;
+    for servers in &groups {
+        for facts in servers {
+            let group = Group { master: &servers[0], all: &all, is_majority, has_sentinels };
+            rows.extend(examine(facts, &group));
         }
     }
-    print(&findings, out)?;
-    Ok(if findings.iter().any(|it| it.2.level == Level::Fail) { FAILED } else { 0 })
+    if let Kind::Sentinel { name, login, .. } = &address.kind {
+        let hosts = address.hosts.iter().map(|it| it.clone().set_redis_settings(login.clone()));
+        rows.extend(sentinel::check(&Vec::from_iter(hosts), name, all.first().copied()));
+    }
+    drop(progress);
+    print(&rows, out)?;
+    Ok(if rows.iter().any(|it| it.2.level == Level::Fail) { FAILED } else { 0 })
 }
 
-fn examine(facts: &Facts, group: &Group<'_>) -> Vec<(&'static str, Finding)> {
-    let (mut findings, mut skipped) = (Vec::new(), Vec::new());
+fn examine(facts: &Facts, group: &Group<'_>) -> Vec<Row> {
+    let (mut rows, mut skipped) = (Vec::new(), Vec::new());
     for (name, check) in CHECKS {
         match check(facts, group) {
-            Some(finding) => findings.push((name, finding)),
-            None => skipped.push(name),
+            Some(Finding { level: Level::Irrelevant, .. }) => {}
+            Some(finding) => rows.push((facts.name(), *name, finding)),
+            None => skipped.push(*name),
         }
     }
     if !skipped.is_empty() {
-        let cure = "these checks need the module, and a user with +info +config|get";
-        findings.push(("not checked", warn(skipped.join(", "), cure)));
+        let cure = "these checks need the module, and an administrator's login";
+        rows.push((facts.name(), "not checked", skip(skipped.join(", "), cure)));
     }
-    findings
+    rows
 }
 
-fn print(findings: &[(String, &str, Finding)], out: Output) -> Result {
+fn print(rows: &[Row], out: Output) -> Result {
+    // Findings quote keys, files and what servers say.
+    let plain = |text: &str| printable(text.as_bytes());
     let mut previous = None;
-    for (server, check, Finding { level, text, cure }) in findings {
+    for (server, check, Finding { level, text, cure }) in rows {
         let level = format!("{level:?}").to_uppercase();
-        let mut lines = format!("  {level}  {check:13}  {text}");
+        let mut lines = format!("  {level}  {check:13}  {}", plain(text));
         if previous.replace(server) != Some(server) {
-            lines = format!("{server}\n{lines}");
+            lines = format!("{}\n{lines}", plain(server));
         }
         if let Some(cure) = cure {
-            lines += &format!("\n{:23}fix: {cure}", "");
+            lines += &format!("\n{:23}fix: {}", "", plain(cure));
         }
         let json =
             json!({ "server": server, "check": check, "level": level, "text": text, "fix": cure });

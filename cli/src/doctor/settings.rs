@@ -1,17 +1,22 @@
 //! Checks the settings that concern one server.
 
 use super::facts::Facts;
-use super::finding::{Finding, fail, pass, warn};
+use super::finding::{Finding, IRRELEVANT, fail, pass, warn};
 use crate::output::time;
 
-/// Returns whether the server waits for old leases when it may have lost locks.
-fn can_wait(facts: &Facts) -> bool {
-    facts.is_on("redislock.quarantine") || facts.is_on("redislock.confirm-grants")
+pub fn retire(facts: &Facts) -> Option<Finding> {
+    Some(match facts.is_on("redislock.retire")? {
+        true => warn(
+            "this server grants no locks, because redislock.retire is yes",
+            "see docs/REMOVE.md; to keep the module, set redislock.retire to no",
+        ),
+        false => IRRELEVANT,
+    })
 }
 
 pub fn appendonly(facts: &Facts) -> Option<Finding> {
     Some(match facts.number("aof_enabled")? {
-        0 if facts.is_on("redislock.confirm-grants") => pass("confirmed grants need no AOF"),
+        0 if facts.confirms()? => pass("confirmed grants need no AOF"),
         0 => warn("without the AOF, a crash frees held locks", "CONFIG SET appendonly yes"),
         _ => pass("the AOF is on"),
     })
@@ -19,7 +24,8 @@ pub fn appendonly(facts: &Facts) -> Option<Finding> {
 
 pub fn appendfsync(facts: &Facts) -> Option<Finding> {
     Some(match facts.text("appendfsync")?.as_str() {
-        _ if can_wait(facts) => {
+        _ if !facts.is_on("appendonly")? => IRRELEVANT,
+        _ if facts.can_wait()? => {
             pass("after a crash, the server waits for locks that it may have lost")
         }
         "no" => warn("a crash can lose half a minute of grants", "CONFIG SET appendfsync everysec"),
@@ -28,8 +34,19 @@ pub fn appendfsync(facts: &Facts) -> Option<Finding> {
     })
 }
 
+pub fn preamble(facts: &Facts) -> Option<Finding> {
+    Some(match facts.is_on("aof-use-rdb-preamble")? {
+        _ if !facts.is_on("appendonly")? => IRRELEVANT,
+        true => pass("a rewritten AOF keeps the latest token"),
+        false => warn(
+            "a rewritten AOF lacks the latest token, and may lack the wait queues",
+            "CONFIG SET aof-use-rdb-preamble yes",
+        ),
+    })
+}
+
 pub fn snapshots(facts: &Facts) -> Option<Finding> {
-    Some(match !facts.text("save")?.is_empty() && facts.is_on("stop-writes-on-bgsave-error") {
+    Some(match !facts.text("save")?.is_empty() && facts.is_on("stop-writes-on-bgsave-error")? {
         true => warn(
             "after a failed snapshot, nobody can extend or release a lock",
             "CONFIG SET stop-writes-on-bgsave-error no",
@@ -48,18 +65,47 @@ pub fn eviction(facts: &Facts) -> Option<Finding> {
     })
 }
 
+/// A replica ignores `maxmemory` until it is promoted, so only the numbers show that it is full.
+pub fn memory(facts: &Facts) -> Option<Finding> {
+    let used =
+        facts.number("used_memory")?.saturating_sub(facts.number("mem_not_counted_for_evict")?);
+    let Some(percent) = (used * 100).checked_div(facts.number("maxmemory")?) else {
+        return Some(pass("no maxmemory"));
+    };
+    let text = format!("{percent}% of maxmemory is used");
+    // A cache is always full.
+    Some(match percent >= 90 && facts.text("maxmemory_policy")? == "noeviction" {
+        true => warn(
+            format!("{text}; a full master grants no locks"),
+            "raise maxmemory, or delete keys",
+        ),
+        false => pass(text),
+    })
+}
+
 pub fn quarantine(facts: &Facts) -> Option<Finding> {
     const LONG_MS: i64 = 3_600_000;
     let max_ttl_ms = facts.number("redislock.max-ttl-ms")?.cast_signed();
     let left_ms = facts.number("redislock_quarantine_left_ms")?.cast_signed();
-    let is_timed = facts.is_on("redislock.quarantine");
+    let is_timed = facts.is_on("redislock.quarantine")?;
+    // After a failover, the quarantine also covers the time in which the old master goes on.
+    let mut cut_off_ms = 2_000;
+    if is_timed {
+        cut_off_ms += facts.number("min-replicas-max-lag")? * 1_000;
+        if facts.is_on("cluster-enabled")? {
+            cut_off_ms += facts.number("cluster-node-timeout")?;
+        }
+    }
+    let cut_off_ms = cut_off_ms.cast_signed();
     let event = if is_timed { "a crash or failover" } else { "only two failures at once" };
-    let longest = format!("{event} can stop all grants for {}", time(max_ttl_ms));
+    let longest = format!("{event} can stop all grants for {}", time(max_ttl_ms + cut_off_ms));
     let cause = facts.text("redislock_quarantine_cause").unwrap_or_else(|| "unknown".into());
-    Some(if !can_wait(facts) {
+    Some(if !facts.can_wait()? {
         pass("off")
     } else if is_timed && max_ttl_ms > LONG_MS {
         fail(longest, "CONFIG SET redislock.max-ttl-ms 60000")
+    } else if cut_off_ms > LONG_MS {
+        fail(longest, "lower min-replicas-max-lag or cluster-node-timeout")
     } else if cause == "replicas" {
         warn("this server grants no locks (cause: replicas)", "remove all but two replicas")
     } else if left_ms > 0 {
@@ -101,13 +147,30 @@ pub fn maxclients(facts: &Facts) -> Option<Finding> {
     let room = allowed.min(clients - clients / 10);
     let waiters = facts.number("redislock_waiters")?;
     let text = format!("{waiters} of at most {room} connections wait");
-    Some(if waiters > 0 && waiters * 10 >= room * 8 {
-        let (clients, allowed) = (clients.max(waiters * 3), waiters * 2);
+    let connected = facts.number("connected_clients")?;
+    Some(if is_nearly_full(waiters, room) {
+        let (clients, allowed) = (clients.max(waiters * 3), (waiters * 2).max(clients / 2));
         warn(text, format!("CONFIG SET maxclients {clients} redislock.max-waiters {allowed}"))
+    } else if is_nearly_full(connected, clients) {
+        let text = format!("{connected} of at most {clients} connections are open");
+        warn(text, format!("CONFIG SET maxclients {}", connected * 2))
     } else if allowed > clients {
         let cure = format!("CONFIG SET maxclients {}", (allowed * 10).div_ceil(9));
         warn(format!("{text}, although redislock.max-waiters is {allowed}"), cure)
     } else {
         pass(text)
     })
+}
+
+pub fn max_queued(facts: &Facts) -> Option<Finding> {
+    let (queued, room) = (facts.number("redislock_queued")?, facts.number("redislock.max-queued")?);
+    let text = format!("{queued} of at most {room} owners wait with QUEUE");
+    Some(match is_nearly_full(queued, room) {
+        true => warn(text, format!("CONFIG SET redislock.max-queued {}", (queued * 2).max(1_000))),
+        false => pass(text),
+    })
+}
+
+fn is_nearly_full(used: u64, room: u64) -> bool {
+    used * 10 >= room * 8
 }

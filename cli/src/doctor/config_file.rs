@@ -1,0 +1,137 @@
+//! Reads a server's configuration file as its next start will.
+
+use super::facts::Facts;
+use super::finding::{Finding, fail, skip};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Files that are nested more deeply include each other.
+const MAX_DEPTH: usize = 16;
+
+pub struct Line {
+    /// The file and the number of the line.
+    pub place: String,
+    pub is_included: bool,
+    /// In lower case.
+    pub name: String,
+    pub values: Vec<String>,
+}
+
+pub struct ConfigFile {
+    /// Empty if the server has none.
+    pub path: String,
+    /// With the lines of included files and of the ACL file.
+    pub lines: Vec<Line>,
+    /// The server's working directory, for relative paths.
+    pub folder: PathBuf,
+    /// Whether the running server has started with these very lines.
+    pub is_unchanged: bool,
+}
+
+pub fn elsewhere() -> Finding {
+    skip("the server's files are out of reach", "run doctor on its machine, or in its container")
+}
+
+/// Explains why a file that the server needs at its start could not be opened.
+pub fn unreadable(file: &Path, error: &io::Error) -> Finding {
+    let file = file.display();
+    match error.kind() {
+        ErrorKind::PermissionDenied => {
+            skip(format!("cannot read {file}"), "run doctor as a user who can read it")
+        }
+        _ => fail(
+            format!("the next start fails: {file}: {error}"),
+            "correct the path, or restore the file",
+        ),
+    }
+}
+
+impl ConfigFile {
+    /// Returns `None` if the server does not show where its files are.
+    pub fn read(facts: &Facts) -> Option<Result<Self, Finding>> {
+        let (path, folder) = (facts.text("config_file")?, facts.text("dir")?.into());
+        if facts.process.is_none() {
+            return Some(Err(elsewhere()));
+        }
+        let mut it = Self { path: path.clone(), lines: Vec::new(), folder, is_unchanged: true };
+        let read = if path.is_empty() { Ok(()) } else { it.add(facts, Path::new(&path), 0) };
+        Some(read.map(|()| it))
+    }
+
+    /// Returns the value that the next start gives a setting, if a line has one.
+    pub fn value(&self, name: &str) -> Option<String> {
+        Some(self.lines.iter().rfind(|line| line.name == name)?.values.join(" ").to_lowercase())
+    }
+
+    fn add(&mut self, facts: &Facts, file: &Path, depth: usize) -> Result<(), Finding> {
+        if depth > MAX_DEPTH {
+            let text = format!("the next start fails: {} includes itself", file.display());
+            return Err(fail(text, "remove that include line"));
+        }
+        let bytes = std::fs::read(file).map_err(|error| unreadable(file, &error))?;
+        self.is_unchanged &= facts.process.as_ref().is_some_and(|it| it.has_seen(file));
+        for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {
+            let mut values = words(line);
+            if values.len() < 2 || values[0].starts_with('#') {
+                continue;
+            }
+            let name = values.remove(0).to_lowercase();
+            match name.as_str() {
+                "dir" if values[0].starts_with('/') => self.folder = values[0].clone().into(),
+                "include" | "aclfile" if !values[0].is_empty() => {
+                    for file in self.included(&values[0])? {
+                        self.add(facts, &file, depth + 1)?;
+                    }
+                }
+                _ => {}
+            }
+            let place = format!("{}:{number}", file.display());
+            self.lines.push(Line { place, is_included: depth > 0, name, values });
+        }
+        Ok(())
+    }
+
+    fn included(&self, name: &str) -> Result<Vec<PathBuf>, Finding> {
+        let path = self.folder.join(name);
+        let files = match name.contains(['*', '?', '[']) {
+            true => {
+                let options =
+                    glob::MatchOptions { require_literal_leading_dot: true, ..Default::default() };
+                let found = glob::glob_with(&path.to_string_lossy(), options).ok();
+                found.and_then(|found| found.collect::<Result<_, _>>().ok())
+            }
+            // Before the line `dir`, a path is relative to the folder in which the server starts.
+            false => (name.starts_with('/') || path.exists()).then(|| vec![path]),
+        };
+        let cure = "include it by an absolute path, and run doctor as a user who can read it";
+        files.ok_or_else(|| skip(format!("cannot find the included {name}"), cure))
+    }
+}
+
+/// Splits a line by the server's rules for quotes, which are not those of a shell.
+fn words(mut line: &[u8]) -> Vec<String> {
+    let mut words = Vec::new();
+    while let rest @ [_, ..] = line.trim_ascii_start() {
+        let (mut word, mut quote) = (Vec::new(), None);
+        line = rest;
+        loop {
+            let hex = line.strip_prefix(b"\\x").and_then(|it| str::from_utf8(it.get(..2)?).ok());
+            let (byte, length) = match (quote, line, hex.map(|it| u8::from_str_radix(it, 16))) {
+                (_, [], _) | (None, [b' ' | b'\t' | b'\r', ..], _) => break,
+                (Some(b'"'), _, Some(Ok(byte))) => (Some(byte), 4),
+                (Some(b'"'), [b'\\', byte, ..], _) | (Some(_), [b'\\', byte @ b'\'', ..], _) => {
+                    (Some(*byte), 2)
+                }
+                (_, [mark @ (b'"' | b'\''), ..], _) if quote.is_none_or(|open| open == *mark) => {
+                    quote = quote.xor(Some(*mark));
+                    (None, 1)
+                }
+                (_, [byte, ..], _) => (Some(*byte), 1),
+            };
+            word.extend(byte);
+            line = &line[length..];
+        }
+        words.push(String::from_utf8_lossy(&word).into_owned());
+    }
+    words
+}

@@ -1,0 +1,134 @@
+//! Checks that a failover does not give a lock to two clients.
+
+use super::facts::Facts;
+use super::finding::{Finding, IRRELEVANT, fail, pass, warn};
+use super::group::{Group, VITAL};
+use crate::output::time;
+
+pub fn failover(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
+    // This comes first, because it needs no CONFIG.
+    if let Some(finding) = broken_promise(facts) {
+        return Some(finding);
+    }
+    // Only a real master knows the number of replicas.
+    let replicas = group.master.number("connected_slaves").filter(|_| group.master.master().is_none())?;
+    if facts.confirms()? && replicas != 2 {
+        return Some(fail(
+            format!("redislock.confirm-grants needs 2 replicas, but the master has {replicas}"),
+            if replicas < 2 {
+                "add a replica with REPLICAOF"
+            } else {
+                "remove all but two replicas"
+            },
+        ));
+    }
+    facts.text("redislock.quarantine").and(group.master.text("redislock.quarantine"))?;
+    if let Some((text, cure)) = group.difference(facts, |name| VITAL.contains(&name)) {
+        return Some(fail(text, cure));
+    }
+    let needed = facts.number("min-replicas-to-write")?;
+    let has_quarantine = facts.is_on("redislock.quarantine")?;
+    let twice = "a failover can give a lock to two clients";
+    Some(match replicas {
+        _ if needed > 0 && needed >= replicas => fail(
+            "too few replicas for min-replicas-to-write, now or after a failover",
+            format!("CONFIG SET min-replicas-to-write {}", replicas.saturating_sub(1)),
+        ),
+        _ if group.is_majority && group.all.iter().filter(|it| it.is(facts)).count() > 1 => {
+            fail("several hosts of the address lead to this server", "name independent servers")
+        }
+        _ if facts.confirms()? => confirmed(facts, needed > 0 && !has_quarantine)?,
+        1.. if group.is_majority => warn(twice, "remove the replicas of independent servers"),
+        0 if group.is_majority && !has_quarantine => fail(
+            "after a restart, this server can vote for a second holder",
+            "CONFIG SET redislock.max-ttl-ms 60000 redislock.quarantine yes",
+        ),
+        0 => pass("no replica is connected"),
+        // Two masters must not both find enough replicas.
+        2.. if has_quarantine && 2 * needed < replicas => {
+            warn(twice, format!("CONFIG SET min-replicas-to-write {}", replicas.div_ceil(2)))
+        }
+        2.. if has_quarantine && facts.number("min-replicas-max-lag")? == 0 => warn(
+            format!("{twice}, because min-replicas-max-lag 0 turns min-replicas-to-write off"),
+            "CONFIG SET min-replicas-max-lag 10",
+        ),
+        2.. if has_quarantine => pass("quarantine keeps one holder"),
+        2 => warn(twice, "CONFIG SET redislock.confirm-grants yes"),
+        _ => warn(twice, "use two replicas and redislock.confirm-grants yes"),
+    })
+}
+
+/// Passes on the reason in `redislock_one_holder`, unless [`failover`] can say more.
+fn broken_promise(facts: &Facts) -> Option<Finding> {
+    let reason = facts.text("redislock_one_holder")?;
+    let replicas = facts.number("connected_slaves")?;
+    let cure = match reason.as_str() {
+        "ok" | "off" => return None,
+        "no replica" | "more than two replicas" if replicas != 2 => return None,
+        "no replica" => "check that the replicas run, and have loaded their data",
+        "more than two replicas" => "remove all but two replicas",
+        "this replica has a replica" => "stop the server that follows this replica",
+        "maxmemory-policy can evict locks" => "CONFIG SET maxmemory-policy noeviction",
+        "cluster-allow-replica-migration is yes" => "CONFIG SET cluster-allow-replica-migration no",
+        "answers do not reach the master" => {
+            "let this replica open a second connection to its master; its log has the error"
+        }
+        "tls-cluster could not be set back" => "make the files of the TLS certificates readable",
+        it if it.ends_with("has been renamed") => {
+            "remove that rename-command from redis.conf, and restart; use ACL rules instead"
+        }
+        _ => "change that setting",
+    };
+    Some(fail(format!("confirmed grants cannot keep their promise: {reason}"), cure))
+}
+
+fn confirmed(facts: &Facts, has_needless_minimum: bool) -> Option<Finding> {
+    let gap_ms = facts.number("redislock_gap_left_ms")?.cast_signed();
+    Some(if facts.is_on("repl-diskless-sync")? && facts.number("repl-diskless-sync-delay")? > 0 {
+        warn(
+            "after a failover, new locks can wait for the delay of a full resynchronization",
+            "CONFIG SET repl-diskless-sync-delay 0",
+        )
+    } else if has_needless_minimum {
+        warn(
+            "min-replicas-to-write stops LOCK.RELEASE too, and confirmed grants do not need it",
+            "CONFIG SET min-replicas-to-write 0",
+        )
+    } else if gap_ms > 0 {
+        warn(
+            format!("this server has a gap for up to {}, so a crash can stop grants", time(gap_ms)),
+            "stop no other server until redislock_gap_left_ms is 0",
+        )
+    } else {
+        pass("confirmed grants keep one holder")
+    })
+}
+
+pub fn max_ttl(facts: &Facts) -> Option<Finding> {
+    const DEFAULT_MS: u64 = 86_400_000;
+    if !facts.confirms()? {
+        return Some(IRRELEVANT);
+    }
+    Some(match facts.number("redislock.max-ttl-ms")? {
+        DEFAULT_MS => warn(
+            "with the default of redislock.max-ttl-ms, two failures can stop all grants for a day",
+            "set redislock.max-ttl-ms to your longest lease plus its cooldown",
+        ),
+        ms => pass(format!("leases last at most {}", time(ms.cast_signed()))),
+    })
+}
+
+pub fn tls(facts: &Facts) -> Option<Finding> {
+    if !facts.confirms()? {
+        return Some(IRRELEVANT);
+    }
+    let text = "tls-cluster differs from tls-replication, so each answer reloads the certificates";
+    Some(match (facts.is_on("tls-replication")?, facts.is_on("tls-cluster")?) {
+        (false, false) => IRRELEVANT,
+        (true, true) => pass("replicas answer with TLS"),
+        (true, false) if !facts.is_on("cluster-enabled")? => {
+            warn(text, "CONFIG SET tls-cluster yes")
+        }
+        _ => warn(text, "give both settings the same value, on all servers"),
+    })
+}

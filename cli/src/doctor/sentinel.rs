@@ -1,0 +1,135 @@
+//! Checks that the sentinels can replace a failed master, and do it soon.
+
+use super::facts::Facts;
+use super::finding::{Finding, Row, fail, pass, skip, warn};
+use crate::failure::Result;
+use crate::output::time;
+use crate::server::Server;
+use redis_lock_client::redis::{ConnectionInfo, cmd};
+use std::collections::{BTreeSet, HashMap};
+
+/// What a sentinel says about a master, a replica or another sentinel.
+type Entry = HashMap<String, String>;
+
+/// What one sentinel knows.
+struct View {
+    master: Entry,
+    replicas: Vec<Entry>,
+    others: Vec<Entry>,
+    resolves_names: bool,
+}
+
+fn text<'entry>(entry: &'entry Entry, name: &str) -> &'entry str {
+    entry.get(name).map_or("", String::as_str)
+}
+
+fn number(entry: &Entry, name: &str) -> usize {
+    text(entry, name).parse().unwrap_or(0)
+}
+
+/// SENTINEL CKQUORUM would count a disconnected sentinel until `down-after-milliseconds` is over.
+fn is_up(entry: &Entry) -> bool {
+    !text(entry, "flags").split(',').any(|flag| flag == "s_down" || flag == "disconnected")
+}
+
+pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Vec<Row> {
+    let (mut rows, mut masters) = (Vec::new(), BTreeSet::new());
+    for host in hosts {
+        let findings = match Server::connect(host).and_then(|mut it| ask(&mut it, name)) {
+            Ok(view) => {
+                masters.insert(text(&view.master, "runid").to_owned());
+                masters.remove("");
+                vec![
+                    ("quorum", quorum(&view, name)),
+                    ("promotion", promotion(&view, master, masters.len())),
+                    ("delays", delays(&view, name)),
+                ]
+            }
+            Err(failure) if failure.message.contains("NOPERM") => {
+                let cure = "these checks need a user with +sentinel on the sentinels";
+                vec![("not checked", skip("quorum, promotion, delays", cure))]
+            }
+            // The other sentinels say whether enough are left.
+            Err(failure) => {
+                let cure = "start the sentinel, or correct the address or the password";
+                vec![("connection", warn(failure.message, cure))]
+            }
+        };
+        rows.extend(findings.into_iter().map(|(check, it)| (host.addr().to_string(), check, it)));
+    }
+    rows
+}
+
+fn ask(sentinel: &mut Server, name: &str) -> Result<View> {
+    let command = |words: &[&str]| cmd("SENTINEL").arg(words).clone();
+    let settings: Entry = sentinel.call(&command(&["CONFIG", "GET", "resolve-hostnames"]))?;
+    Ok(View {
+        master: sentinel.call(&command(&["MASTER", name]))?,
+        replicas: sentinel.call(&command(&["REPLICAS", name]))?,
+        others: sentinel.call(&command(&["SENTINELS", name]))?,
+        resolves_names: text(&settings, "resolve-hostnames") == "yes",
+    })
+}
+
+fn quorum(view: &View, name: &str) -> Finding {
+    let (known, up) =
+        (view.others.len() + 1, view.others.iter().filter(|it| is_up(it)).count() + 1);
+    let majority = known / 2 + 1;
+    let needed = number(&view.master, "quorum").max(majority);
+    let count = format!("reaches {up} of {known} sentinels, and a failover needs {needed}");
+    let cure = match up == known && known >= 3 {
+        true => format!("SENTINEL SET {name} quorum {majority}"),
+        false => format!("run three sentinels; after you remove one, run SENTINEL RESET {name}"),
+    };
+    if up < needed {
+        fail(format!("no quorum: {count}"), cure)
+    } else if up == needed {
+        warn(format!("no sentinel may fail: {count}"), cure)
+    } else {
+        pass(count)
+    }
+}
+
+/// `masters` counts the different masters that the sentinels have named so far.
+fn promotion(view: &View, master: Option<&Facts>, masters: usize) -> Finding {
+    let is_fit = |it: &&Entry| is_up(it) && number(it, "slave-priority") > 0;
+    let fit = view.replicas.iter().filter(is_fit).count();
+    let known = view.replicas.len().max(master.map_or(0, |it| it.replicas.len()));
+    let count = format!("can promote {fit} of {known} replicas");
+    let cure = match view.replicas.len() < known {
+        true if !view.resolves_names => {
+            "if replicas announce names: SENTINEL CONFIG SET resolve-hostnames yes; else wait 10 s"
+        }
+        true => "wait 10 s, and check replica-announce-ip",
+        false => {
+            "start the replicas, check replica-priority, and forget old ones with SENTINEL RESET"
+        }
+    };
+    if !is_up(&view.master) {
+        fail("does not reach the master", "start the master, or correct sentinel auth-pass")
+    } else if masters > 1 {
+        fail("names another master than a sentinel above", "wait for the end of the failover")
+    } else if known == 0 {
+        warn("knows no replica that could replace the master", "add two replicas")
+    } else if fit == 0 {
+        fail(count, cure)
+    } else if fit < known {
+        warn(count, cure)
+    } else {
+        pass(count)
+    }
+}
+
+fn delays(view: &View, name: &str) -> Finding {
+    let ms = |setting| number(&view.master, setting) as i64;
+    for (setting, advised_ms, effect) in [
+        ("down-after-milliseconds", 1_000, "a crash of the master stops all locks for at least"),
+        ("failover-timeout", 10_000, "a failed failover is repeated only after twice"),
+    ] {
+        if ms(setting) > 5 * advised_ms {
+            let cure = format!("SENTINEL SET {name} {setting} {advised_ms}");
+            return warn(format!("{effect} {}", time(ms(setting))), cure);
+        }
+    }
+    pass(format!("suspects a silent master after {}", time(ms("down-after-milliseconds"))))
+}
