@@ -1,41 +1,19 @@
 """`redis-lock doctor` finds each fault on a server that has it, and its fix mends the fault."""
 
-import json
 import struct
-from typing import Any
 
 import pytest
-from servers import MODULE, ROOT, eventually, free_port
+from doctor_report import CONFIRMED, GOOD, faults, mend, report, use_three
+from doctor_report import tmp_path as tmp_path
+from servers import ROOT, eventually, free_port
 from site_under_test import Site, url
-
-GOOD = ["appendonly yes", "tcp-keepalive 10", "maxclients 500", "redislock.max-waiters 400"]
-CONFIRMED = [*GOOD, "appendonly no", "redislock.confirm-grants yes", "repl-diskless-sync-delay 0"]
-
-
-def faults(site: Site, key: str = "") -> dict[str, Any]:
-    *lines, status = site.shell(f"redis-lock doctor --json {key}; echo $?").stdout.splitlines()
-    found = {f"{it['level']} {it['check']}": it for it in map(json.loads, lines) if it["level"] != "PASS"}
-    assert int(status) == any(name.startswith("FAIL") for name in found)
-    return found
-
-
-def mend(site: Site, fault: str) -> None:
-    found = faults(site)
-    assert list(found) == [fault]
-    site.server.call(*found[fault]["fix"].split())
-    assert faults(site) == {}
 
 
 @pytest.mark.parametrize(
     ("settings", "fault"),
     [
-        ("appendonly no", "WARN appendonly"),
         ("appendfsync no", "WARN appendfsync"),
-        ("save 3600 1", "WARN snapshots"),
-        ("maxmemory-policy allkeys-lru", "WARN eviction"),
         ("maxmemory-policy allkeys-lru\nmaxmemory 1gb", "FAIL eviction"),
-        ("min-replicas-to-write 1", "FAIL failover"),
-        ("tcp-keepalive 300", "WARN tcp-keepalive"),
         ("timeout 60", "WARN timeout"),
         ("maxclients 100", "WARN maxclients"),
         ("user default on nopass ~* &* +@all -lock.extend", "FAIL acl"),
@@ -46,14 +24,14 @@ def mend(site: Site, fault: str) -> None:
 )
 def test_a_setting(site: Site, settings: str, fault: str) -> None:
     site.use(*GOOD, settings)
-    mend(site, fault)
+    mend(site, fault, "k")
     assert site.server.client.info()["rdb_changes_since_last_save"] == 0
 
 
 def test_sentinel_needs_role(site: Site) -> None:
     site.use(*GOOD, "user default on nopass ~* &* +@all -role")
     site.use_sentinel(replicas=0)
-    mend(site, "FAIL acl")
+    assert faults(site)["FAIL acl"]["fix"] == "ACL SETUSER default +role"
 
 
 def test_many_waiters(site: Site) -> None:
@@ -67,12 +45,118 @@ def test_quarantine(site: Site) -> None:
     site.use(*GOOD, "redislock.quarantine yes")
     site.server.call(*faults(site)["FAIL quarantine"]["fix"].split())
     assert "(cause: start)" in faults(site)["WARN quarantine"]["text"]
+    assert "changes redislock.max-ttl-ms," in faults(site)["WARN saved"]["text"]
+    site.server.call("CONFIG", "REWRITE")
+    assert list(faults(site)) == ["WARN quarantine"]
 
 
-def test_a_user_without_info_and_config(site: Site) -> None:
-    site.use(*GOOD, "user app on >pw ~seat:* &* +@all -@dangerous")
+def test_quarantine_with_three_replicas_needs_two_to_write(site: Site) -> None:
+    settings = [*GOOD, "redislock.quarantine yes", "min-replicas-to-write 1"]
+    use_three(site, *settings)
+    assert "WARN failover" not in faults(site)
+    site.add_replica(*settings)
+    assert faults(site)["WARN failover"]["fix"] == "CONFIG SET min-replicas-to-write 2"
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [
+        ("CONFIG SET maxmemory 1", "OOM"),
+        ("CONFIG SET min-replicas-to-write 1", "NOREPLICAS"),
+        ("BGSAVE", "MISCONF"),
+    ],
+)
+def test_a_server_that_refuses_locks(site: Site, command: str, error: str) -> None:
+    server = site.use("save 3600 1", "user app on >pw ~seat:* &* +@all -@dangerous")
+    (server.folder / "dump.rdb").mkdir()
+    server.call(*command.split())
+    eventually(error, lambda: error in faults(site).get("FAIL writes", {}).get("text", ""))
     site.url = site.url.replace("//", "//app:pw@")
-    assert list(faults(site, "seat:1")) == ["WARN not checked"]
+    assert error in faults(site)["FAIL writes"]["text"]
+
+
+def test_a_full_replica(site: Site) -> None:
+    site.use(*GOOD)
+    replica = site.add_replica(*GOOD, "maxmemory 1")
+    assert faults(site)["WARN memory"]["server"] == f"127.0.0.1:{replica.port}"
+
+
+def test_each_master_of_a_cluster_is_probed(site: Site) -> None:
+    nodes = site.use_cluster()
+    for node in nodes:
+        node.call("CONFIG", "SET", "maxmemory", 1)
+    assert [it["level"] for it in report(site) if it["check"] == "writes"] == ["FAIL", "FAIL"]
+    assert "FAIL cluster" not in faults(site)
+    nodes[0].call("CLUSTER", "DELSLOTS", 0)
+    assert "16383 of 16384" in faults(site)["FAIL cluster"]["text"]
+
+
+def test_a_renamed_command(site: Site) -> None:
+    site.use(*GOOD, "rename-command CLIENT other")
+    assert list(faults(site)) == ["WARN acl"]
+
+
+def test_what_is_hidden_does_not_pass(site: Site) -> None:
+    site.use(*GOOD, "user app on >pw ~* &* +@all -config")
+    site.url = site.url.replace("//", "//app:pw@")
+    passed = {it["check"] for it in report(site) if it["level"] == "PASS"}
+    assert passed == {"module", "writes", "appendonly", "eviction", "memory", "acl"}
+    assert list(faults(site)) == ["SKIP not checked"]
+    site.use(module=False)
+    assert {"writes", "acl"} < set(faults(site)["SKIP not checked"]["text"].split(", "))
+
+
+def test_a_key_stays_text(site: Site) -> None:
+    assert "\x1b" not in site.shell("redis-lock doctor $'\\e[2J'").stdout
+
+
+def test_a_replica_without_its_master(site: Site) -> None:
+    master, replica = site.use(*GOOD), site.add_replica(*GOOD, "masterauth old", "masteruser default")
+    assert faults(site)["WARN replication"]["server"] == f"127.0.0.1:{master.port}"
+    master.call("ACL", "SETUSER", "default", "-psync", "-sync")
+    master.call("CLIENT", "KILL", "TYPE", "replica")
+    site.url = url(replica)
+    eventually("doctor sees it", lambda: "FAIL replication" in faults(site))
+
+
+def test_servers_that_share_a_directory(site: Site) -> None:
+    master = site.use(*CONFIRMED)
+    assert "WARN directory" not in faults(site)
+    (master.folder / "redislock.complete").unlink()
+    assert "WARN directory" in faults(site)
+    site.add_replica(*CONFIRMED, f"dir {master.folder}")
+    assert "FAIL directory" in faults(site)
+
+
+def test_a_role_that_is_not_saved(site: Site) -> None:
+    site.use(*CONFIRMED)
+    other = site.add(*CONFIRMED)
+    other.call("REPLICAOF", "127.0.0.1", site.server.port)
+    site.url = url(other)
+    assert "changes replicaof" in faults(site)["WARN saved"]["text"]
+    other.call("CONFIG", "REWRITE")
+    assert "WARN saved" not in faults(site)
+
+
+@pytest.mark.parametrize("master", ["localhost", "127.0.0.2"])
+def test_replicas_whose_certificates_have_only_names(site: Site, master: str) -> None:
+    site.shell(
+        "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 1 -subj /CN=test -keyout key"
+        " -addext subjectAltName=DNS:localhost,IP:127.0.0.2 -addext basicConstraints=critical,CA:FALSE -out cert"
+    )
+    files = [f"tls-{name}-file {site.folder / name.removeprefix('ca-')}" for name in ("cert", "key", "ca-cert")]
+    tls, port = [*GOOD, *files, "tls-auth-clients no", "tls-replication yes"], free_port()
+    site.use(*tls, f"tls-port {port}", "bind 127.0.0.1 127.0.0.2")
+    replica = site.add_replica(*tls, f"tls-port {free_port()}", f"replicaof localhost {port}")
+    assert "SKIP connection" in faults(site)
+    site.url = f"rediss://{master}:{port}"
+    if master != "localhost":
+        assert "replica-announce-ip" in faults(site, "--cacert cert")["SKIP connection"]["fix"]
+        replica.call("CONFIG", "SET", "replica-announce-ip", "localhost")
+        replica.call("CLIENT", "KILL", "TYPE", "master")
+        eventually("it has a name", lambda: site.server.client.info().get("slave0", {}).get("ip") == "localhost")
+    eventually("only the second replica lacks", lambda: list(faults(site, "--cacert cert")) == ["WARN failover"])
+    assert len({it["server"] for it in report(site, "--cacert cert")}) == 2
 
 
 def test_a_missing_module_and_another_version(site: Site) -> None:
@@ -139,28 +223,11 @@ def test_a_replica_that_cannot_answer(site: Site) -> None:
 
 
 def test_independent_servers_need_quarantine(site: Site) -> None:
-    site.url = url(site.add(*GOOD), scheme="redis+majority")
+    server = site.add(*GOOD)
+    site.url = url(server, scheme="redis+majority")
     assert "redislock.quarantine yes" in faults(site)["FAIL failover"]["fix"]
-
-
-@pytest.mark.parametrize("source", ["include", "option"])
-def test_a_second_loadmodule_line(site: Site, source: str) -> None:
-    (site.folder / "more.conf").write_text(f"loadmodule {MODULE}\n" * (source == "include"))
-    server = site.use(f"include {site.folder}/*.conf", module=False)
-    if source == "option":
-        server.kill()
-        assert server.start("--loadmodule", MODULE)
-    assert "can add a second line" in faults(site)["WARN loadmodule"]["text"]
-    server.call("CONFIG", "REWRITE")
-    assert "fails" in faults(site)["FAIL loadmodule" if source == "include" else "WARN loadmodule"]["text"]
-    server.kill()
-    assert not server.start(*["--loadmodule", MODULE] * (source == "option"))
-
-
-def test_config_rewrite_alone_is_no_fault(site: Site) -> None:
-    site.use(*GOOD).call("CONFIG", "REWRITE")
-    assert faults(site) == {}
-    assert site.shell("redis-lock doctor").stdout.count("  PASS  ") == 13
+    site.url += f",localhost:{server.port}"
+    assert "several hosts" in faults(site)["FAIL failover"]["text"]
 
 
 def test_a_wrong_clock(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

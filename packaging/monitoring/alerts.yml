@@ -21,18 +21,22 @@ groups:
         for: 10m
         annotations:
           summary: "No replica of {{ $labels.instance }} confirms locks in time"
+      # The longest queue has the waiters with BLOCK and with QUEUE. A holder that extends its lease is alive, like a
+      # leader with standbys. A replica can have queues, but counts neither grants nor extensions.
       - alert: RedisLockNoHandOver
         expr: >
-          redis_script_values{key="redislock_waiters"} > 0
-          unless on (instance)
-          increase(redis_script_values{key="redislock_grants_after_wait"}[10m]) > 0
+          redis_script_values{key="redislock_longest_queue"} > 0
+          unless on (instance) increase(redis_script_values{key="redislock_grants_after_wait"}[10m]) > 0
+          unless on (instance) increase(redis_script_values{key="redislock_extends"}[10m]) > 0
+          unless on (instance) redis_instance_info{role="slave"}
         for: 10m
         annotations:
-          summary: "Clients of {{ $labels.instance }} wait, and none has got a lock for ten minutes"
+          summary: "Clients of {{ $labels.instance }} have waited for ten minutes without a hand-over or an extension"
       - alert: RedisLockQueueGrows
         expr: >
           redis_script_values{key="redislock_longest_queue"} > 100
           and deriv(redis_script_values{key="redislock_longest_queue"}[10m]) > 0
+          unless on (instance) redis_instance_info{role="slave"}
         for: 10m
         annotations:
           summary: "{{ $value }} clients of {{ $labels.instance }} wait for the same lock, and their number grows"

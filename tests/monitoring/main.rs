@@ -64,6 +64,8 @@ fn query(port: u16, expression: &str) -> Option<Vec<Value>> {
 #[test]
 fn every_panel_of_the_dashboard_shows_data() {
     let server = Server::start();
+    server.client().say("LOCK.ACQUIRE k holder 600000");
+    server.client().say("LOCK.ACQUIRE k waiter 600000 QUEUE 600000");
     let [exporter_port, port] = [free_port(), free_port()];
     let command = block("redis_exporter --").replace(":6379", &format!(":{}", server.port()));
     let _exporter = start(
@@ -92,10 +94,18 @@ fn every_panel_of_the_dashboard_shows_data() {
             let expression = variables
                 .iter()
                 .fold(expression.to_owned(), |text, (name, value)| text.replace(name, value));
-            eventually(&format!("{}: {expression}", panel["title"]), || {
+            let result = eventually(&format!("{}: {expression}", panel["title"]), || {
                 query(port, &expression).filter(|result| !result.is_empty())
             });
+            if panel["title"] == "Waiting clients" {
+                assert_eq!(result[0]["value"][1], "1", "the waiter with QUEUE counts");
+            }
         }
+    }
+    for expression in
+        [r#"ALERTS{alertname="RedisLockNoHandOver"}"#, r#"redis_instance_info{role="master"}"#]
+    {
+        eventually(expression, || query(port, expression).filter(|result| !result.is_empty()));
     }
 }
 

@@ -46,8 +46,8 @@ fn refusal(server: &mut Server, words: &[&str]) -> RedisResult<(String, String)>
 
 fn writes(server: &mut Server, key: &str) -> RedisResult<Option<Finding>> {
     // The second probe has no key, so it needs neither a slot nor the permission for a key.
-    for probe in [["lock.acquire", key, "", "0"], ["lock.macquire", "0", "", "0"]] {
-        let (code, detail) = refusal(server, &probe)?;
+    for probe in [&["lock.acquire", key, "", "0"][..], &["lock.macquire", "0", "", "", "0"]] {
+        let (code, detail) = refusal(server, probe)?;
         let cure = match code.as_str() {
             "MOVED" | "ASK" | "NOPERM" => continue,
             "ERR" if detail.starts_with("unknown command") => "remove its rename-command line",

@@ -11,7 +11,8 @@ pub fn failover(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
         return Some(finding);
     }
     // Only a real master knows the number of replicas.
-    let replicas = group.master.number("connected_slaves").filter(|_| group.master.master().is_none())?;
+    let replicas =
+        group.master.number("connected_slaves").filter(|_| group.master.master().is_none())?;
     if facts.confirms()? && replicas != 2 {
         return Some(fail(
             format!("redislock.confirm-grants needs 2 replicas, but the master has {replicas}"),

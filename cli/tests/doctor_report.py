@@ -1,0 +1,44 @@
+"""Reads the report of `redis-lock doctor`."""
+
+import json
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from servers import Server
+from site_under_test import Site
+
+GOOD = ["appendonly yes", "tcp-keepalive 10", "maxclients 500", "redislock.max-waiters 400"]
+CONFIRMED = [*GOOD, "appendonly no", "redislock.confirm-grants yes", "redislock.max-ttl-ms 3600000"]
+
+
+@pytest.fixture
+def tmp_path() -> Iterator[Path]:
+    """A long folder can be as long as the option `--loadmodule`, which doctor then cannot rule out."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield Path(folder)
+
+
+def report(site: Site, arguments: str = "") -> list[Any]:
+    *lines, status = site.shell(f"redis-lock --json doctor {arguments}; echo $?").stdout.splitlines()
+    findings = [json.loads(line) for line in lines]
+    assert int(status) == any(it["level"] == "FAIL" for it in findings)
+    return findings
+
+
+def faults(site: Site, arguments: str = "") -> dict[str, Any]:
+    """Returns all that is not PASS, by names such as `WARN timeout`."""
+    return {f"{it['level']} {it['check']}": it for it in report(site, arguments) if it["level"] != "PASS"}
+
+
+def mend(site: Site, fault: str, arguments: str = "") -> None:
+    found = faults(site, arguments)
+    assert list(found) == [fault]
+    site.server.call(*found[fault]["fix"].split())
+    assert faults(site, arguments) == {}
+
+
+def use_three(site: Site, *settings: str) -> list[Server]:
+    return [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
