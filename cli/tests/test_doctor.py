@@ -1,6 +1,7 @@
 """`redis-lock doctor` finds each fault on a server that has it, and its fix mends the fault."""
 
 import struct
+from pathlib import Path
 
 import pytest
 from doctor_report import CONFIRMED, GOOD, faults, mend, report, use_three
@@ -89,6 +90,14 @@ def test_each_master_of_a_cluster_is_probed(site: Site) -> None:
     assert "FAIL cluster" not in faults(site)
     nodes[0].call("CLUSTER", "DELSLOTS", 0)
     assert "16383 of 16384" in faults(site)["FAIL cluster"]["text"]
+
+
+def test_a_server_behind_a_tunnel_has_other_files(site: Site) -> None:
+    """With this title, the process that has the server's ID looks like any other."""
+    server = site.use(*GOOD, "proc-title-template other")
+    if "redis.conf" in Path(f"/proc/{server.process.pid}/cmdline").read_text():
+        pytest.skip("a loader has started this server, so the title does not replace the arguments")
+    assert list(faults(site)) == ["SKIP loadmodule"]
 
 
 def test_a_renamed_command(site: Site) -> None:

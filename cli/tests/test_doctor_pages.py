@@ -140,6 +140,17 @@ def test_dead_sentinels(site: Site) -> None:
     assert list(faults(site)) == ["SKIP sentinels"]
 
 
+def test_sentinels_of_different_masters(site: Site) -> None:
+    sentinels = []
+    for _ in range(2):
+        site.use()
+        sentinels.append(site.use_sentinel(replicas=0))
+    site.url = url(*sentinels, scheme="redis+sentinel") + "/main"
+    eventually("it is seen", lambda: "another master" in faults(site).get("FAIL promotion", {}).get("text", ""))
+    site.server.kill()
+    eventually("it is missed", lambda: "does not reach" in faults(site)["FAIL promotion"]["text"])
+
+
 def test_a_replica_that_announces_a_name(site: Site) -> None:
     site.add_replica("replica-announce-ip localhost")
     site.use_sentinel(replicas=0)

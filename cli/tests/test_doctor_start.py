@@ -49,7 +49,8 @@ def restarts(site: Site, *options: str) -> bool:
     ],
 )
 def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
-    site.use("appendonly yes", "appendfsync always").call("LOCK.ACQUIRE", "k", "owner", 60_000)
+    site.use().call("LOCK.ACQUIRE", "k", "owner", 60_000)
+    site.server.call("SAVE")
     (site.folder / "more.conf").write_text(LINE)
     (site.folder / "link.so").symlink_to(MODULE)
     (site.folder / "a b").mkdir()
@@ -57,8 +58,7 @@ def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
     replace(site, LINE, lines.replace("HERE", str(site.folder)))
     found = verdict(site)
     assert cause in found["text"]
-    # A module that was installed just now could have new settings.
-    assert found["level"] == "FAIL" or "unless the new module" in found["text"]
+    assert found["level"] == "FAIL"
     assert not restarts(site)
 
 

@@ -3,8 +3,9 @@
 //! The server checks permissions, memory and disk before the module reads the arguments. So the
 //! probes have invalid arguments, and change nothing. ACL DRYRUN would need an administrator.
 
-use super::finding::{Finding, fail, pass, skip, warn};
-use crate::server::Server;
+use super::finding::{Finding, IRRELEVANT, fail, pass, skip, warn};
+use crate::server::{Server, explain};
+use redis_lock_client::redis::cluster_routing::Slot;
 use redis_lock_client::redis::{RedisResult, cmd};
 use std::collections::BTreeSet;
 
@@ -25,11 +26,9 @@ pub fn check(mut server: Server, key: &str, has_sentinels: bool) -> Access {
         RedisResult::Ok(Access { writes, acl: Some(acl(&mut server, key, has_sentinels)?) })
     };
     probe().unwrap_or_else(|error| {
+        let text = explain("LOCK commands", &error).message;
         let cure = "if CLIENT PAUSE has stopped the writes, wait or run CLIENT UNPAUSE";
-        Access {
-            writes: Some(fail(format!("a LOCK command got no reply: {error}"), cure)),
-            acl: None,
-        }
+        Access { writes: Some(fail(text, cure)), acl: None }
     })
 }
 
@@ -44,15 +43,29 @@ fn refusal(server: &mut Server, words: &[&str]) -> RedisResult<(String, String)>
     }
 }
 
+/// Returns a key in the first slot of a master in a cluster, which redirects other keys.
+fn own_key(server: &mut Server) -> Option<String> {
+    let nodes: String = server.call(cmd("CLUSTER").arg("NODES")).ok()?;
+    let slots = nodes.lines().find(|line| line.contains(" myself,"))?.split(' ').nth(8)?;
+    let slot = Slot::new(slots.split('-').next()?.parse().ok()?)?;
+    (0..200_000).map(|number| number.to_string()).find(|key| Slot::for_key(key) == slot)
+}
+
 fn writes(server: &mut Server, key: &str) -> RedisResult<Option<Finding>> {
-    // The second probe has no key, so it needs neither a slot nor the permission for a key.
-    for probe in [&["lock.acquire", key, "", "0"][..], &["lock.macquire", "0", "", "", "0"]] {
+    let own = own_key(server);
+    // The last probe names no key, so it needs no permission for one.
+    let probes = [
+        &["lock.acquire", key, "", "0"][..],
+        &["lock.acquire", own.as_deref().unwrap_or(key), "", "0"],
+        &["lock.macquire", "0", "", "", "0"],
+    ];
+    for probe in probes {
         let (code, detail) = refusal(server, probe)?;
         let cure = match code.as_str() {
             "MOVED" | "ASK" | "NOPERM" => continue,
             "ERR" if detail.starts_with("unknown command") => "remove its rename-command line",
             "ERR" => return Ok(Some(pass("the server passes LOCK.ACQUIRE on to the module"))),
-            "READONLY" => return Ok(Some(pass("refused only because this is a replica"))),
+            "READONLY" | "MASTERDOWN" => return Ok(Some(IRRELEVANT)),
             "OOM" => "raise maxmemory, or delete keys",
             "MISCONF" => "free or repair the disk; the server log has the error",
             "NOREPLICAS" => "connect the replicas, or lower min-replicas-to-write",

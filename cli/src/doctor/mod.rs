@@ -17,7 +17,7 @@ use crate::failure::{FAILED, Result};
 use crate::output::{Output, printable};
 use crate::server::find_masters;
 use facts::Facts;
-use finding::{Finding, Level, Row, skip};
+use finding::{Finding, IRRELEVANT, Level, Row, skip};
 use group::Group;
 use serde_json::json;
 use survey::Survey;
@@ -28,7 +28,7 @@ type Check = fn(&Facts, &Group<'_>) -> Option<Finding>;
 const CHECKS: &[(&str, Check)] = &[
     ("module", group::module),
     ("retire", |facts, _| settings::retire(facts)),
-    ("writes", |facts, _| facts.access.writes.clone()),
+    ("writes", |facts, _| facts.access.writes.clone().or(facts.master().and(Some(IRRELEVANT)))),
     ("loadmodule", |facts, _| next_start::loadmodule(facts)),
     ("saved", |facts, _| next_start::saved(facts)),
     ("directory", next_start::directory),

@@ -70,6 +70,8 @@ fn judge(facts: &Facts, config: &ConfigFile) -> Result<Finding, Finding> {
 }
 
 fn has_option(facts: &Facts, path: &str) -> Option<bool> {
+    // Another title does not show the length of the first argument.
+    facts.text("proc-title-template").filter(|it| it.starts_with("{title} "))?;
     facts.process.as_ref()?.loads(path)
 }
 
@@ -171,8 +173,14 @@ fn check_settings(facts: &Facts, config: &ConfigFile, library: &str) -> Result<(
     };
     let mut lines = config.lines.iter().filter(|line| line.name.starts_with("redislock."));
     let Some(Line { place, .. }) = lines.find(|line| !is_valid(line)) else { return Ok(()) };
-    let is_running = facts.module.is_some()
-        && facts.process.as_ref().is_some_and(|it| it.has_seen(&config.folder.join(library)));
+    if facts.module.is_none() {
+        return Err(skip(
+            format!("only the module knows {place}"),
+            "run doctor again after the start",
+        ));
+    }
+    let is_running =
+        facts.process.as_ref().is_some_and(|it| it.has_seen(&config.folder.join(library)));
     let cure = "compare it with the settings in docs/OPERATIONS.md";
     Err(match is_running {
         true => fails(format!("{place} has an unknown setting or an invalid value"), cure),
