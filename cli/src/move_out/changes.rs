@@ -34,6 +34,10 @@ impl Changes {
         Ok(())
     }
 
+    pub fn add(&mut self, keys: impl IntoIterator<Item = Vec<u8>>) {
+        self.keys.extend(keys);
+    }
+
     /// Returns the keys that have changed since the last call, in any database.
     pub fn take(&mut self) -> Result<Vec<Vec<u8>>> {
         // The server sends its messages at the end of a turn of its loop, so possibly after the first PONG.

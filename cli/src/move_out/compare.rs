@@ -1,0 +1,142 @@
+//! Compares keys element by element. Equal values can have different DUMPs: each server orders its
+//! hash tables in its own way, and chooses encodings by its own settings.
+
+use super::side::Side;
+use super::steps::Key;
+use crate::failure::{FAILED, Failure, Result};
+use crate::locks::Fields;
+use redis_lock_client::redis::{Cmd, FromRedisValue, ParsingError, Value, cmd, pipe};
+use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+const PAGE: usize = 500;
+const NEVER: i64 = i64::MAX;
+
+type Bytes = Vec<u8>;
+/// The parts of an element, such as a field and its value.
+type Element = Vec<Bytes>;
+/// The digest of each element, with the time at which the element expires.
+type Content = HashSet<(u64, i64)>;
+
+/// Returns the keys that differ in an element that has not expired.
+pub fn differing<'k>(old: &mut Side, new: &mut Side, keys: &[&'k Key]) -> Result<Vec<&'k Key>> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let contents = contents(old, keys)?.into_iter().zip(contents(new, keys)?);
+    let now_ms = old.now_ms()?.max(new.now_ms()?);
+    let differs = |(a, b): &(Content, Content)| a.symmetric_difference(b).any(|it| it.1 > now_ms);
+    Ok(keys.iter().zip(contents).filter(|it| differs(&it.1)).map(|it| *it.0).collect())
+}
+
+/// Reads one page of each key at a time.
+fn contents(side: &mut Side, keys: &[&Key]) -> Result<Vec<Content>> {
+    let mut read = pipe();
+    keys.iter().for_each(|key| _ = read.pexpire_time(&key.name));
+    let key_times: Vec<i64> = side.query(&read)?;
+    let mut contents = vec![Content::new(); keys.len()];
+    let mut cursors: Vec<_> = (0..keys.len()).map(|index| (index, "0".to_owned())).collect();
+    while !cursors.is_empty() {
+        let (mut read, mut read_times, mut pages) = (pipe(), pipe(), Vec::new());
+        cursors.iter().for_each(|(index, at)| _ = read.add_command(request(keys[*index], at)));
+        let replies = std::mem::take(&mut cursors).into_iter().zip(side.query_keys(&mut read)?);
+        for ((index, at), reply) in replies.filter(|it| it.1 != Value::Nil) {
+            let key = keys[index];
+            let (next, page) = parse(key, &at, reply).map_err(|it| Failure::new(FAILED, it))?;
+            let has_times = key.kind == "hash" && side.has_field_ttls() && !page.is_empty();
+            if has_times {
+                let fields: Vec<_> = page.iter().map(|element| &element[0]).collect();
+                read_times.cmd("HPEXPIRETIME").arg((&key.name, "FIELDS", page.len(), fields));
+            }
+            cursors.extend(next.map(|next| (index, next)));
+            pages.push((index, page, has_times));
+        }
+        let mut replies = side.query_keys(&mut read_times)?.into_iter();
+        for (index, page, has_times) in pages {
+            let reply = if has_times { replies.next() } else { None };
+            let times =
+                reply.and_then(|it| Vec::<i64>::from_redis_value(it).ok()).unwrap_or_default();
+            for (number, element) in page.iter().enumerate() {
+                // -1 means no TTL. -2 means gone, which counts as expired long ago.
+                let times = [key_times[index], times.get(number).copied().unwrap_or(-1)];
+                let expires = times.into_iter().filter(|it| *it != -1).min().unwrap_or(NEVER);
+                let mut digest = DefaultHasher::new();
+                (element, times).hash(&mut digest);
+                contents[index].insert((digest.finish(), expires));
+            }
+        }
+    }
+    Ok(contents)
+}
+
+/// The first cursor is "0".
+fn request(key: &Key, at: &str) -> Cmd {
+    let (mut request, name) = (Cmd::new(), &key.name);
+    match key.kind.as_str() {
+        "string" => request.arg(("GET", name)),
+        "hash" => request.arg(("HSCAN", name, at, "COUNT", PAGE)),
+        "set" => request.arg(("SSCAN", name, at, "COUNT", PAGE)),
+        "zset" => request.arg(("ZSCAN", name, at, "COUNT", PAGE)),
+        "list" => request.arg(("LRANGE", name, at, offset(at) + PAGE - 1)),
+        "stream" if at == "0" => request.arg(("XINFO", "STREAM", name, "FULL", "COUNT", 1)),
+        "stream" => request.arg(("XRANGE", name, at, "+", "COUNT", PAGE)),
+        _ => return cmd("DUMP").arg(name).clone(),
+    };
+    request
+}
+
+/// Returns the next cursor, and the elements.
+fn parse(
+    key: &Key,
+    at: &str,
+    reply: Value,
+) -> std::result::Result<(Option<String>, Vec<Element>), ParsingError> {
+    Ok(match key.kind.as_str() {
+        kind @ ("hash" | "set" | "zset") => {
+            let (next, items): (String, Vec<Bytes>) = FromRedisValue::from_redis_value(reply)?;
+            let elements = items.chunks(if kind == "set" { 1 } else { 2 });
+            let element = |parts: &[Bytes]| match parts {
+                [member, text] if kind == "zset" => vec![member.clone(), score(text)],
+                _ => parts.to_vec(),
+            };
+            (Some(next).filter(|it| it != "0"), elements.map(element).collect())
+        }
+        "list" => {
+            let items: Vec<Bytes> = FromRedisValue::from_redis_value(reply)?;
+            let next = (items.len() == PAGE).then(|| (offset(at) + PAGE).to_string());
+            let numbered = items.into_iter().zip(offset(at)..);
+            (next, numbered.map(|(item, index)| vec![item, index.to_le_bytes().into()]).collect())
+        }
+        "stream" if at == "0" => {
+            let stream = Fields::from_redis_value(reply)?;
+            let group = |it: &Fields| {
+                let pending = it.number("pel-count").to_le_bytes().into();
+                vec![it.bytes("name"), it.bytes("last-delivered-id"), pending]
+            };
+            let mut elements = vec![vec![stream.bytes("last-generated-id")]];
+            elements.extend(stream.list("groups").iter().map(group));
+            (Some("-".to_owned()), elements)
+        }
+        "stream" => {
+            let mut entries: Vec<(String, Vec<Bytes>)> = Vec::new();
+            for entry in reply.into_sequence().unwrap_or_default() {
+                entries.push(FromRedisValue::from_redis_value(entry)?);
+            }
+            let next = entries.get(PAGE - 1).map(|(id, _)| format!("({id}"));
+            let element = |(id, parts): (String, _)| [vec![id.into_bytes()], parts].concat();
+            (next, entries.into_iter().map(element).collect())
+        }
+        _ => (None, vec![vec![Bytes::from_redis_value(reply)?]]),
+    })
+}
+
+fn offset(cursor: &str) -> usize {
+    cursor.parse().unwrap_or_default()
+}
+
+/// The digits of a score depend on the encoding and the version.
+fn score(text: &[u8]) -> Bytes {
+    let number = String::from_utf8_lossy(text).parse::<f64>();
+    // The sum turns -0 into 0.
+    number.map_or(text.to_vec(), |it| (it + 0.0).to_le_bytes().into())
+}

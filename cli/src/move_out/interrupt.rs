@@ -1,0 +1,56 @@
+//! Lifts the fence when a signal ends the program, even while the copy waits for a server.
+
+use super::fence::Fence;
+use crate::failure::Result;
+use nix::sys::signal::SigSet;
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{process, thread};
+
+/// The fence, shared with a thread that waits for signals.
+pub struct Shared(Arc<Mutex<Fence>>);
+
+impl Shared {
+    /// Must be called before other threads start, which inherit the blocked signals.
+    pub fn new(fence: Fence, cure: &'static str) -> Result<Self> {
+        let signals = SigSet::from_iter(not_ignored([SIGINT, SIGTERM, SIGHUP, SIGQUIT]));
+        signals.thread_block()?;
+        let fence = Arc::new(Mutex::new(fence));
+        let shared = Self(fence.clone());
+        thread::Builder::new().spawn(move || {
+            let Ok(signal) = signals.wait() else { return };
+            let mut fence = shared.lock();
+            if fence.is_kept() {
+                return;
+            }
+            fence.lift();
+            fence.out.warn(&format!("stopped by {signal}; {cure}"));
+            // A shell continues its script unless the program dies by the signal. The first process
+            // of a container cannot.
+            if process::id() != 1 {
+                let _ = signal_hook::low_level::emulate_default_handler(signal as i32);
+            }
+            process::exit(128 + signal as i32)
+        })?;
+        Ok(Self(fence))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, Fence> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Covers errors and panics.
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.lock().lift();
+    }
+}
+
+/// A blocked signal arrives even if the caller ignores it, as `nohup` does.
+fn not_ignored(signals: [Signal; 4]) -> impl Iterator<Item = Signal> {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
+    let ignored = mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).unwrap_or_default();
+    signals.into_iter().filter(move |signal| ignored >> (*signal as i32 - 1) & 1 == 0)
+}
