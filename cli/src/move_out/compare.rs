@@ -5,7 +5,7 @@ use super::side::Side;
 use super::steps::Key;
 use crate::failure::{FAILED, Failure, Result};
 use crate::locks::Fields;
-use redis_lock_client::redis::{Cmd, FromRedisValue, ParsingError, Value, cmd, pipe};
+use redis_lock_client::redis::{Cmd, FromRedisValue, ParsingError, Value, pipe};
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -80,7 +80,8 @@ fn request(key: &Key, at: &str) -> Cmd {
         "list" => request.arg(("LRANGE", name, at, offset(at) + PAGE - 1)),
         "stream" if at == "0" => request.arg(("XINFO", "STREAM", name, "FULL", "COUNT", 1)),
         "stream" => request.arg(("XRANGE", name, at, "+", "COUNT", PAGE)),
-        _ => return cmd("DUMP").arg(name).clone(),
+        "vectorset" => request.arg(("VINFO", name)),
+        _ => request.arg(("DUMP", name)),
     };
     request
 }
@@ -125,6 +126,12 @@ fn parse(
             let next = entries.get(PAGE - 1).map(|(id, _)| format!("({id}"));
             let element = |(id, parts): (String, _)| [vec![id.into_bytes()], parts].concat();
             (next, entries.into_iter().map(element).collect())
+        }
+        // Its DUMP changes with each RESTORE, and not every version can list its elements.
+        "vectorset" => {
+            let set = Fields::from_redis_value(reply)?;
+            let numbers = ["size", "vector-dim", "attributes-count"].map(|it| set.number(it));
+            (None, vec![numbers.map(|it| it.to_le_bytes().into()).into()])
         }
         _ => (None, vec![vec![Bytes::from_redis_value(reply)?]]),
     })

@@ -171,6 +171,7 @@ impl<'a> Copier<'a> {
 
     /// Compares the keys that only one server has.
     fn compare_missing(&mut self, names: &[Vec<u8>]) -> Result {
+        self.check(0)?;
         let pairs = steps::find(&mut self.old, names)?.into_iter();
         let pairs = pairs.zip(steps::find(&mut self.new, names)?);
         let pairs = pairs.filter(|(old, new)| old.kind != new.kind);
@@ -201,7 +202,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Checks both servers before a step with keys of that size.
-    fn check(&mut self, bytes: u64) -> Result {
+    pub fn check(&mut self, bytes: u64) -> Result {
         self.changes.receive()?;
         // DUMP builds the text, and copies it into the reply.
         self.old.check(2 * bytes)?;

@@ -5,6 +5,7 @@ use crate::output::{Output, printable};
 use crate::server::Server;
 use redis_lock_client::redis::{ConnectionAddr, ConnectionInfo, cmd};
 use serde_json::json;
+use std::collections::HashMap;
 use std::io::{Write, stderr};
 
 /// The values of `min-replicas-to-write` and `min-replicas-max-lag`.
@@ -144,8 +145,7 @@ impl Before {
 fn settings(server: &mut Server) -> Result<Settings> {
     let mut settings = REFUSE_WRITES;
     for (name, value) in &mut settings {
-        let found: std::collections::HashMap<String, u32> =
-            server.call(cmd("CONFIG").arg("GET").arg(*name))?;
+        let found: HashMap<String, u32> = server.call(cmd("CONFIG").arg("GET").arg(*name))?;
         let missing = || Failure::new(FAILED, format!("{}: {name} is unknown", server.name));
         *value = *found.get(*name).ok_or_else(missing)?;
     }

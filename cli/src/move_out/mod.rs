@@ -55,6 +55,7 @@ fn copy(copier: &mut Copier, fence: &Shared, progress: &ProgressBar) -> Result {
             break;
         }
     }
+    copier.check(0)?;
     let planned = Fence::plan(&mut copier.old.server)?;
     progress.suspend(|| fence.lock().announce(&planned))?;
     planned.into_iter().try_for_each(|server| fence.lock().raise(server))?;

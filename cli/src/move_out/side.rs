@@ -6,7 +6,7 @@ use crate::failure::{FAILED, Failure, NO_SERVER, Result};
 use crate::locks::Fields;
 use crate::server::{Server, explain, find_masters};
 use indicatif::HumanBytes;
-use redis_lock_client::redis::{FromRedisValue, InfoDict, Pipeline, Value, cmd};
+use redis_lock_client::redis::{ConnectionInfo, FromRedisValue, InfoDict, Pipeline, Value, cmd};
 use std::collections::HashMap;
 
 /// DUMP and RESTORE cannot be interrupted. A larger key would stop a server for too long.
@@ -18,7 +18,7 @@ const UNKNOWN_DOWN_AFTER_MS: u64 = 1_000;
 /// Covers the buffers of the connections, and what clients write during a step.
 const SPARE_BYTES: u64 = 1 << 20;
 
-/// Fields of INFO that change with the events that no message names keys for.
+/// Fields of INFO that change with the events that spoil the copy.
 const EVENTS: [(&str, &str); 6] = [
     ("evicted_keys", "has evicted keys: raise its maxmemory"),
     ("master_replid", "has had a failover, or has got its first replica"),
@@ -142,7 +142,7 @@ fn info(server: &mut Server) -> Result<InfoDict> {
 fn max_key(server: &mut Server, address: &Address, age: &str) -> Result<(u64, &'static str)> {
     let mut limits = vec![(MAX_KEY_BYTES, "so that clients do not wait for too long")];
     if let Kind::Sentinel { name, login, .. } = &address.kind {
-        let ask = |host: &redis_lock_client::redis::ConnectionInfo| -> Result<Fields> {
+        let ask = |host: &ConnectionInfo| -> Result<Fields> {
             let mut sentinel = Server::connect(&host.clone().set_redis_settings(login.clone()))?;
             sentinel.call(cmd("SENTINEL").arg("MASTER").arg(name))
         };
