@@ -12,7 +12,7 @@ from site_under_test import PROGRAM, Site, url
 
 
 def fence(server: Server) -> list[str]:
-    return [value for _, value in sorted(server.client.config_get("min-replicas-*").items())]
+    return [str(value) for _, value in sorted(server.client.config_get("min-replicas-*").items())]
 
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGKILL"])
