@@ -113,6 +113,9 @@ pub enum Command {
         /// Read the password of the new server from this file
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
+        /// Copy the keys of these other modules, and lose what they keep outside keys
+        #[arg(long, value_name = "MODULE", value_delimiter = ',')]
+        keys_only: Vec<String>,
     },
     /// Print the completions for a shell
     Completions { shell: clap_complete::Shell },

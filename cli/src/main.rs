@@ -8,6 +8,7 @@ mod clock;
 mod command_line;
 mod doctor;
 mod failure;
+mod ignored;
 mod locks;
 mod manual;
 mod move_out;
@@ -55,13 +56,13 @@ fn execute(args: Args, out: Output) -> Result<u8> {
         Command::Watch { prefix, enable } => watch::watch(&address()?, &prefix, enable, out),
         Command::Top => top::top(address()?, out),
         Command::Release(which) => release::release(&address()?, &which, out),
-        Command::MoveOut { new, new_password_file } => {
+        Command::MoveOut { new, new_password_file, keys_only } => {
             let new = Connection {
                 url: Some(new),
                 password_file: new_password_file,
                 ..args.connection.clone()
             };
-            move_out::move_out(&address()?, &Address::read(&new)?, out)
+            move_out::move_out(&address()?, &Address::read(&new)?, &keys_only, out)
         }
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { folder } => manual::pages(&folder),

@@ -2,6 +2,8 @@
 
 mod login;
 
+pub use login::PASSWORD_CURE;
+
 use crate::address::{Address, Kind};
 use crate::failure::{FAILED, Failure, NO_SERVER, Result};
 use redis_lock_client::redis::{

@@ -3,7 +3,7 @@
 use super::fence::Fence;
 use crate::failure::Result;
 use nix::sys::signal::SigSet;
-use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{process, thread};
 
@@ -13,7 +13,9 @@ pub struct Shared(Arc<Mutex<Fence>>);
 impl Shared {
     /// Must be called before other threads start, which inherit the blocked signals.
     pub fn new(fence: Fence, cure: &'static str) -> Result<Self> {
-        let signals = SigSet::from_iter(not_ignored([SIGINT, SIGTERM, SIGHUP, SIGQUIT]));
+        // A blocked signal arrives even if the caller ignores it.
+        let (all, ignored) = ([SIGINT, SIGTERM, SIGHUP, SIGQUIT], crate::ignored::signals());
+        let signals: SigSet = all.into_iter().filter(|it| !ignored.contains(*it)).collect();
         signals.thread_block()?;
         let fence = Arc::new(Mutex::new(fence));
         let shared = Self(fence.clone());
@@ -45,12 +47,4 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.lock().lift();
     }
-}
-
-/// A blocked signal arrives even if the caller ignores it, as `nohup` does.
-fn not_ignored(signals: [Signal; 4]) -> impl Iterator<Item = Signal> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
-    let ignored = mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).unwrap_or_default();
-    signals.into_iter().filter(move |signal| ignored >> (*signal as i32 - 1) & 1 == 0)
 }

@@ -28,8 +28,8 @@ const MAX_ROUNDS: usize = 10;
 const FEW_KEYS: usize = 1_000;
 const CURE: &str = "keep using the old server, and empty the new one before you try again";
 
-pub fn move_out(from: &Address, to: &Address, out: Output) -> Result {
-    let (old, new) = refusals::fit_servers(from, to)?;
+pub fn move_out(from: &Address, to: &Address, keys_only: &[String], out: Output) -> Result {
+    let (old, new) = refusals::fit_servers(from, to, keys_only)?;
     let (mut old, new) = (Side::watch(old, from, "old")?, Side::watch(new, to, "new")?);
     Fence::rehearse(&mut old.server)?;
     old.check(0)?;

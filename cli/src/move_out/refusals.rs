@@ -3,14 +3,14 @@
 use crate::address::Address;
 use crate::failure::{Failure, Result};
 use crate::locks::{Fields, module};
-use crate::server::{Server, masters};
+use crate::server::{PASSWORD_CURE, Server, masters};
 use redis_lock_client::redis::cmd;
 
 /// These modules have no data outside keys. `lua` is part of Valkey, and `vectorset` of Redis.
 const KNOWN_MODULES: [&str; 3] = ["redislock", "lua", "vectorset"];
 
-/// Returns the old and the new master.
-pub fn fit_servers(from: &Address, to: &Address) -> Result<(Server, Server)> {
+/// Returns the old and the new master. Of the modules in `keys_only`, the operator needs only the keys.
+pub fn fit_servers(from: &Address, to: &Address, keys_only: &[String]) -> Result<(Server, Server)> {
     let db = to.hosts[0].redis_settings().db();
     if db != 0 {
         return Err(Failure::usage(format!(
@@ -18,18 +18,23 @@ pub fn fit_servers(from: &Address, to: &Address) -> Result<(Server, Server)> {
              the same number: remove it from the address"
         )));
     }
-    let (mut old, mut new) = (only_master(from)?, only_master(to)?);
+    let (mut old, mut new) = (only_master(from)?, only_master(to).map_err(of_new_server)?);
     let id = |server: &mut Server| server.info("server").map(|it| it.get::<String>("run_id"));
     if id(&mut old)? == id(&mut new)? {
         return Err(Failure::usage(format!("{} and {} are the same server", old.name, new.name)));
     }
-    if let Some(problem) = unfit_old(&mut old)? {
+    if let Some(problem) = unfit_old(&mut old, keys_only)? {
         return Err(Failure::usage(format!("the old server {} {problem}", old.name)));
     }
     if let Some(problem) = unfit_new(&mut new, &mut old)? {
         return Err(Failure::usage(format!("the new server {} {problem}", new.name)));
     }
     Ok((old, new))
+}
+
+/// The new server has an option of its own for its password.
+fn of_new_server(failure: Failure) -> Failure {
+    Failure::new(failure.code, failure.message.replace(PASSWORD_CURE, "use --new-password-file"))
 }
 
 fn only_master(address: &Address) -> Result<Server> {
@@ -42,18 +47,19 @@ fn only_master(address: &Address) -> Result<Server> {
     Ok(servers.remove(0))
 }
 
-fn unfit_old(old: &mut Server) -> Result<Option<String>> {
+fn unfit_old(old: &mut Server, keys_only: &[String]) -> Result<Option<String>> {
     if module(old)?.is_none() {
         return Ok(Some("has not loaded redis-lock: check the address".to_owned()));
     }
     let modules = old.call::<Fields>(&cmd("HELLO"))?.list("modules");
     let mut others: Vec<_> = modules.iter().map(|module| module.text("name")).collect();
-    others.retain(|name| !KNOWN_MODULES.contains(&name.as_str()));
+    others.retain(|name| !KNOWN_MODULES.contains(&name.as_str()) && !keys_only.contains(name));
     Ok((!others.is_empty()).then(|| {
         format!(
             "has other modules ({}), and move-out cannot copy what they keep outside keys: \
-             retire redis-lock instead (docs/REMOVE.md)",
-            others.join(", ")
+             retire redis-lock instead (docs/REMOVE.md), or accept the loss with --keys-only {}",
+            others.join(", "),
+            others.join(",")
         )
     }))
 }

@@ -1,5 +1,6 @@
 //! The signals that the program handles, and the status with which it ends.
 
+use nix::sys::signal::SigSet;
 use nix::sys::signal::Signal::{
     self, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
 };
@@ -31,21 +32,16 @@ struct Listener {
 
 pub struct Signals {
     listeners: Vec<Listener>,
-    /// The mask of the signals that the caller ignores, as `nohup` does. They stay ignored.
-    ignored: u64,
+    ignored: SigSet,
 }
 
 impl Signals {
     pub fn listen(reload_on_hup: bool) -> Result<Self> {
-        let status = std::fs::read("/proc/self/status")?;
-        let status = String::from_utf8_lossy(&status);
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
-        let ignored = mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).unwrap_or_default();
-        let mut signals = Self { listeners: Vec::new(), ignored };
+        let mut signals = Self { listeners: Vec::new(), ignored: crate::ignored::signals() };
         signals.add(Request::End, &[SIGTERM, SIGINT, SIGQUIT])?;
         signals.add(Request::Forward, &[SIGUSR1, SIGUSR2])?;
         if reload_on_hup {
-            signals.ignored &= !bit(SIGHUP);
+            signals.ignored.remove(SIGHUP);
         }
         signals.add(if reload_on_hup { Request::Forward } else { Request::End }, &[SIGHUP])?;
         Ok(signals)
@@ -58,7 +54,7 @@ impl Signals {
     }
 
     fn add(&mut self, request: Request, signals: &[Signal]) -> Result<()> {
-        for &signal in signals.iter().filter(|signal| self.ignored & bit(**signal) == 0) {
+        for &signal in signals.iter().filter(|signal| !self.ignored.contains(**signal)) {
             let stream = unix::signal(SignalKind::from_raw(signal as i32))?;
             self.listeners.push(Listener { signal, request, stream, has_arrived: false });
         }
@@ -108,8 +104,4 @@ impl Signals {
         }
         code as u8
     }
-}
-
-fn bit(signal: Signal) -> u64 {
-    1 << (signal as i32 - 1)
 }

@@ -16,10 +16,9 @@ pub struct Role {
     cure: &'static str,
 }
 
-pub const SERVER: Role = Role {
-    name: "server",
-    cure: "use --password-file, or put redis://[USER]:PASSWORD@HOST into REDIS_URL",
-};
+pub const PASSWORD_CURE: &str =
+    "use --password-file, or put redis://[USER]:PASSWORD@HOST into REDIS_URL";
+pub const SERVER: Role = Role { name: "server", cure: PASSWORD_CURE };
 pub const SENTINEL: Role = Role {
     name: "sentinel",
     cure: "use --sentinel-password-file; the password in the address is only for the master",
