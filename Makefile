@@ -221,6 +221,9 @@ bench-counter: module ## Compare the web service in examples/go-http with redsyn
 	go build -C benches/counter -o "$(CURDIR)/target/counter-polling"
 	$(BENCH) counter -- $(ARGS) "$$REDIS_SERVER"
 
+bench-packages: module ## Compare the packages with the locks that they replace (3 minutes; CLIENT=go)
+	@scripts/with-server $(MODULE) benches/packages/run $(MODULE) $(CLIENT)
+
 bench-instructions: module ## Count the instructions of each command with valgrind (5 minutes)
 	@scripts/setup valgrind
 	$(BENCH) instructions -- $(ARGS) "$$REDIS_SERVER"
