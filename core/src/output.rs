@@ -1,4 +1,4 @@
-//! What the engine returns: a reply, and effects.
+//! The output of the engine: a reply, and effects.
 
 use crate::containers::bytes::Bytes;
 use crate::failover::quarantine::Quarantine;
@@ -88,7 +88,7 @@ pub enum Refusal {
     Unavailable(Unavailable),
 }
 
-/// What holds for the owner after a request that no replica has confirmed.
+/// The rule for the owner after a request that no replica has confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unconfirmed {
     /// ACQUIRE: the owner has no more than it had before.

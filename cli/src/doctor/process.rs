@@ -1,4 +1,4 @@
-//! What this machine knows about the process of a server.
+//! Reads the process of a server on this machine.
 
 use redis_lock_client::redis::{ConnectionAddr, InfoDict};
 use std::net::UdpSocket;

@@ -8,10 +8,10 @@ use crate::server::Server;
 use redis_lock_client::redis::{ConnectionInfo, cmd};
 use std::collections::{BTreeSet, HashMap};
 
-/// What a sentinel says about a master, a replica or another sentinel.
+/// The report of a sentinel about a master, a replica or another sentinel.
 type Entry = HashMap<String, String>;
 
-/// What one sentinel knows.
+/// The knowledge of one sentinel.
 struct View {
     master: Entry,
     replicas: Vec<Entry>,
