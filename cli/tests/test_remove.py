@@ -64,7 +64,9 @@ def writing(find_master: Callable[[], int]) -> Iterator[list[int]]:
             if is_over.wait(0.002) or time.monotonic() > end:
                 return
             try:
-                client = client or redis.Redis("127.0.0.1", find_master(), retry=Retry(NoBackoff(), 0), socket_timeout=30)
+                client = client or redis.Redis(
+                    "127.0.0.1", find_master(), retry=Retry(NoBackoff(), 0), socket_timeout=30
+                )
                 client.sadd("{b}written", number)
                 written.append(number)
             except redis.RedisError:
