@@ -97,7 +97,7 @@ def test_a_server_behind_a_tunnel_has_other_files(site: Site) -> None:
     server = site.use(*GOOD, "proc-title-template other")
     if "redis.conf" in Path(f"/proc/{server.process.pid}/cmdline").read_text():
         pytest.skip("a loader has started this server, so the title does not replace the arguments")
-    assert list(faults(site)) == ["SKIP loadmodule"]
+    assert list(faults(site)) == ["SKIP loadmodule", "SKIP saved"]
 
 
 def test_a_renamed_command(site: Site) -> None:

@@ -38,6 +38,12 @@ def restarts(site: Site, *options: str) -> bool:
         ("loadmodule HERE/libredis_lok.so", "No such file"),
         (f"{LINE}\nloadmodule HERE/another_module.so", "No such file"),
         ("loadmodule HERE/more.conf", "not a library"),
+        ("loadmodule HERE/cut.so", "whole module"),
+        ("loadmodule /bin/sh", "whole module"),
+        ("loadmodule", "lacks a value"),
+        (f"{LINE}\nredislock.quarantine", "lacks a value"),
+        (f'loadmodule "{MODULE}', "closing quote"),
+        ("user app on (+lock.acquire ~k)", "needs the module"),
         ("loadmodule 'HERE/a b/libredis_lock.so'", "not executable"),
         (f"{LINE}\ninclude HERE/missing", "No such file"),
         (f"{LINE}\ninclude HERE/1/redis.conf", "includes itself"),
@@ -54,6 +60,7 @@ def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
     (site.folder / "more.conf").write_text(LINE)
     (site.folder / "link.so").symlink_to(MODULE)
     (site.folder / "a b").mkdir()
+    site.shell(f"head -c 100000 {MODULE} >cut.so && chmod +x cut.so")
     shutil.copyfile(MODULE, site.folder / "a b/libredis_lock.so")
     replace(site, LINE, lines.replace("HERE", str(site.folder)))
     found = verdict(site)
@@ -133,3 +140,13 @@ def test_a_retired_module_may_lose_its_line_but_only_with_its_settings(site: Sit
     assert "needs the module" in faults(site)["FAIL loadmodule"]["text"]
     replace(site, "redislock.max-waiters 400", "")
     assert list(faults(site)) == ["WARN retire"]
+
+
+@pytest.mark.parametrize(
+    ("setting", "before", "after"), [("redislock.retire", "yes", "no"), ("appendonly", "no", "yes")]
+)
+def test_a_setting_that_a_restart_would_undo(site: Site, setting: str, before: str, after: str) -> None:
+    site.server.call("CONFIG", "SET", setting, before)
+    site.server.call("CONFIG", "REWRITE")
+    site.server.call("CONFIG", "SET", setting, after)
+    assert f"changes {setting}" in faults(site)["WARN saved"]["text"]

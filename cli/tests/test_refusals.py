@@ -94,3 +94,15 @@ def test_a_quarantine_and_a_full_queue_are_named_after_a_wait(site: Site) -> Non
     site.use()
     site.url = url(site.add_replica())
     assert "READONLY" in refusal(site, 69, line)
+
+
+@pytest.mark.parametrize(("job", "status"), [("/missing", 127), ("missing", 127), ("/etc/passwd", 126)])
+def test_a_host_without_the_job_does_not_silence_the_others(site: Site, job: str, status: int) -> None:
+    line = "redis-lock run -n -E 0 --at-least 1m report --"
+    assert "cannot run" in site.shell(f"{line} {job}", status).stderr
+    assert site.shell(f"{line} echo done").stdout == "done\n"
+
+
+def test_doctor_names_a_key_with_data(site: Site) -> None:
+    site.server.call("RPUSH", "report", "a row")
+    assert "report holds another value" in site.shell("redis-lock doctor report").stdout

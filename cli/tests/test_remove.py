@@ -16,7 +16,7 @@ from site_under_test import Site
 
 KEYS = int(os.environ.get("KEYS", "20000"))
 BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/REMOVE.md").read_text(), re.DOTALL)
-RETIRE, WAIT, STOP, EDIT, START, SENTINEL_FAILOVER, CLUSTER_FAILOVER = BLOCKS
+RETIRE, WAIT, CLUSTER_FAILOVER, SLOW_SENTINEL, STOP, SENTINEL_FAILOVER, EDIT, START = BLOCKS
 FILL = "for i = ARGV[1], ARGV[2] do redis.call('SET', '{b}' .. i, i, 'PXAT', 4e12 + i) end"
 COUNT = """local n = 0
 for i = ARGV[1], ARGV[2] do
@@ -97,7 +97,7 @@ def remove(servers: list[Server], find_master: Callable[[], int], restart: Calla
     master = master_of(servers)
     on_all_keys(master, FILL)
     for server in servers:
-        server.call("ACL", "SETUSER", "app", "on", "nopass", "+lock.acquire", "+get")
+        server.call("ACL", "SETUSER", "app", "on", "nopass", "+lock.acquire", "+get", "(+lock.info +lock.fence ~k)")
     assert master.call("LOCK.ACQUIRE", "{b}renamed", "alice", 60000)
     assert master.call("RENAME", "{b}renamed", "{b}dead")
     assert master.call("LOCK.ACQUIRE", "{b}held", "alice", 60000)
@@ -142,6 +142,7 @@ def test_a_group_with_sentinel_confirmed_grants_and_another_module_loses_only_ou
     servers = [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
     sentinel = site.use_sentinel(2)
     servers[0].call("NUMBER.ADD")
+    type_in(sentinel, SLOW_SENTINEL, sentinel)
 
     def restart(master: Server, steps: list[str]) -> None:
         eventually("Sentinel sees both replicas", lambda: "down" not in flags() and "disconnected" not in flags())

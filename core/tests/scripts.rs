@@ -450,6 +450,7 @@ fn error(refusal: &Refusal) -> String {
         Refusal::SomeKeys => "the owner has only some of the keys".into(),
         Refusal::RaiseTooFar(largest) => format!("the largest token is {}", largest.get()),
         Refusal::RaiseShared => "only exclusive holds can be raised".into(),
+        Refusal::Retired => "the server is retired".into(),
         Refusal::NoTokens => "no tokens are left".into(),
         Refusal::Unconfirmed(Unconfirmed::Grant) => "unconfirmed, nothing is gained".into(),
         Refusal::Unconfirmed(Unconfirmed::Lease) => "unconfirmed, the old lease counts".into(),

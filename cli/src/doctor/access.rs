@@ -80,6 +80,7 @@ fn writes(server: &mut Server, key: &str) -> RedisResult<Option<Finding>> {
 fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Finding> {
     let user = server.host.redis_settings().username().unwrap_or("default").to_owned();
     let (mut needed, mut useful) = (BTreeSet::new(), BTreeSet::new());
+    let holds_data = refusal(server, &["lock.fence", key])?.0 == "WRONGTYPE";
     let for_key = format!("~{key}");
     let probes = [
         &["lock.acquire", key, "", "0"][..],
@@ -114,6 +115,8 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
     let cure = |rules| format!("ACL SETUSER {user} {}", Vec::from_iter(rules).join(" "));
     Ok(if !needed.is_empty() {
         fail(format!("{user} lacks permissions to lock {key}"), cure(needed))
+    } else if holds_data {
+        warn(format!("{key} holds another value than a lock"), "choose another key for the lock")
     } else if !useful.is_empty() {
         warn(format!("{user} hears late of grants and losses"), cure(useful))
     } else if is_key_unknown {

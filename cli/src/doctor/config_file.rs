@@ -71,11 +71,21 @@ impl ConfigFile {
         let bytes = std::fs::read(file).map_err(|error| unreadable(file, &error))?;
         self.is_unchanged &= facts.process.as_ref().is_some_and(|it| it.has_seen(file));
         for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {
-            let mut values = words(line);
-            if values.len() < 2 || values[0].starts_with('#') {
+            let place = format!("{}:{number}", file.display());
+            let (mut values, is_closed) = words(line);
+            if values.first().is_none_or(|it| it.starts_with('#')) {
                 continue;
             }
             let name = values.remove(0).to_lowercase();
+            let is_own = name == "loadmodule" || name.starts_with("redislock.");
+            // An ACL file has no quotes.
+            if !is_closed && name != "user" || is_own && values.is_empty() {
+                let text =
+                    format!("the next start fails: {place} lacks a value or a closing quote");
+                return Err(fail(text, "complete that line"));
+            } else if values.is_empty() {
+                continue;
+            }
             match name.as_str() {
                 "dir" if values[0].starts_with('/') => self.folder = values[0].clone().into(),
                 "include" | "aclfile" if !values[0].is_empty() => {
@@ -85,7 +95,6 @@ impl ConfigFile {
                 }
                 _ => {}
             }
-            let place = format!("{}:{number}", file.display());
             self.lines.push(Line { place, is_included: depth > 0, name, values });
         }
         Ok(())
@@ -108,11 +117,12 @@ impl ConfigFile {
     }
 }
 
-/// Splits a line by the server's rules for quotes, which are not those of a shell.
-fn words(mut line: &[u8]) -> Vec<String> {
-    let mut words = Vec::new();
+/// Splits a line by the server's rules for quotes, which are not those of a shell. Also returns whether
+/// all quotes are closed.
+fn words(mut line: &[u8]) -> (Vec<String>, bool) {
+    let (mut words, mut quote) = (Vec::new(), None);
     while let rest @ [_, ..] = line.trim_ascii_start() {
-        let (mut word, mut quote) = (Vec::new(), None);
+        let mut word = Vec::new();
         line = rest;
         loop {
             let hex = line.strip_prefix(b"\\x").and_then(|it| str::from_utf8(it.get(..2)?).ok());
@@ -133,5 +143,5 @@ fn words(mut line: &[u8]) -> Vec<String> {
         }
         words.push(String::from_utf8_lossy(&word).into_owned());
     }
-    words
+    (words, quote.is_none())
 }

@@ -2,12 +2,15 @@
 
 use super::config_file::{ConfigFile, Line, elsewhere, unreadable};
 use super::facts::Facts;
-use super::finding::{Finding, IRRELEVANT, fail, pass, skip, warn};
+use super::finding::{Finding, IRRELEVANT, Level, fail, pass, skip, warn};
 use super::group::Group;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+/// The number of bytes that doctor reads of a library. The path can name a device without an end.
+const MAX_LIBRARY: u64 = 256 << 20;
 
 /// Checks that the next start loads the module exactly once.
 pub fn loadmodule(facts: &Facts) -> Option<Finding> {
@@ -135,8 +138,9 @@ fn without_a_line(
 /// A server refuses settings and ACL rules that it does not know.
 fn needs_module(line: &Line) -> bool {
     let is_own = |rule: &str| rule == "@redislock" || rule.starts_with("lock.");
-    let names_command =
-        |it: &String| it.to_lowercase().strip_prefix(['+', '-']).is_some_and(is_own);
+    let names_command = |it: &String| {
+        it.to_lowercase().trim_matches(['(', ')']).strip_prefix(['+', '-']).is_some_and(is_own)
+    };
     line.name.starts_with("redislock.")
         || line.name == "user" && line.values[1..].iter().any(names_command)
 }
@@ -147,18 +151,31 @@ fn check_library(config: &ConfigFile, path: &str) -> Result<(), Finding> {
         let text = format!("the server looks for {path} among the system's libraries");
         return Err(skip(text, "use an absolute path after loadmodule"));
     }
-    let (file, mut magic) = (config.folder.join(path), Vec::new());
+    let (file, mut bytes) = (config.folder.join(path), Vec::new());
     let mode = File::open(&file)
-        .and_then(|it| (&it).take(4).read_to_end(&mut magic).and_then(|_| it.metadata()))
+        .and_then(|it| (&it).take(MAX_LIBRARY).read_to_end(&mut bytes).and_then(|_| it.metadata()))
         .map_err(|error| unreadable(&file, &error))?
         .mode();
-    if magic != b"\x7fELF" {
-        Err(fails(format!("{path} is not a library"), "install the file again"))
+    if !is_whole_module(&bytes) {
+        Err(fails(format!("{path} is not a library with a whole module"), "install the file again"))
     } else if mode & 0o111 == 0 {
         Err(fails(format!("{path} is not executable"), format!("chmod 755 {}", file.display())))
     } else {
         Ok(())
     }
+}
+
+/// A download that was cut off lacks the table of sections, with which a 64-bit ELF file ends.
+fn is_whole_module(file: &[u8]) -> bool {
+    const ENTRY: &[u8] = b"Module_OnLoad";
+    let number = |at: usize, size: usize| {
+        let bytes = file.get(at..at + size).unwrap_or_default();
+        bytes.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte))
+    };
+    let end = number(0x28, 8).saturating_add(number(0x3a, 2) * number(0x3c, 2));
+    file.starts_with(b"\x7fELF")
+        && end.min(MAX_LIBRARY) <= file.len() as u64
+        && file.windows(ENTRY.len()).any(|it| it == ENTRY)
 }
 
 /// Compares the lines `redislock.*` with the settings of the running module.
@@ -188,21 +205,25 @@ fn check_settings(facts: &Facts, config: &ConfigFile, library: &str) -> Result<(
     })
 }
 
-/// Checks that a restart keeps the settings on which the promise of one holder rests.
+/// Checks that a restart keeps the settings on which the locks rest.
 pub fn saved(facts: &Facts) -> Option<Finding> {
-    if !facts.can_wait()? || facts.is_on("redislock.retire")? {
+    if facts.is_on("redislock.retire")? {
         return Some(IRRELEVANT);
     }
     let config = match ConfigFile::read(facts)? {
         Ok(config) if !config.path.is_empty() => config,
         Ok(_) => return Some(skip("the server has no configuration file", "check its options")),
+        // The check `loadmodule` reports a broken file.
+        Err(obstacle) if obstacle.level == Level::Fail => return Some(IRRELEVANT),
         Err(obstacle) => return Some(obstacle),
     };
     let mut lost = Vec::new();
     for (name, default) in [
+        ("appendonly", "no"),
         ("redislock.confirm-grants", "no"),
         ("redislock.quarantine", "no"),
         ("redislock.max-ttl-ms", "86400000"),
+        ("redislock.retire", "no"),
     ] {
         if facts.text(name).is_some_and(|it| it != config.value(name).unwrap_or(default.into())) {
             lost.push(name);
@@ -215,7 +236,7 @@ pub fn saved(facts: &Facts) -> Option<Finding> {
     }
     Some(match lost.join(", ") {
         lost if lost.is_empty() => {
-            pass("a restart keeps the role and the module's failover settings")
+            pass("a restart keeps the role, the AOF and the module's main settings")
         }
         lost => {
             warn(format!("a restart changes {lost}, unless an option sets it"), "CONFIG REWRITE")

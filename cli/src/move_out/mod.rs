@@ -65,7 +65,7 @@ fn copy(copier: &mut Copier, fence: &Shared, progress: &ProgressBar) -> Result {
 fn report(copier: &Copier, out: Output) -> Result {
     let (old, new) = (&copier.old.server.name, &copier.new.server.name);
     let text = format!(
-        "{new} has the same keys and functions as {old} in all databases, except locks. \
+        "{new} has the same keys as {old} in all databases, except locks, and all its functions. \
          {old} refuses writes. Switch your clients now."
     );
     out.print(&text, &json!({ "old": old, "new": new }))

@@ -51,6 +51,10 @@ pub fn run(address: Address, args: &Run, out: Output) -> Result<u8> {
     if args.ttl < MIN_TTL {
         return Err(Failure::usage(format!("--ttl must be at least {MIN_TTL:?}")));
     }
+    // A host without the job would keep the lock, and all other hosts would stay silent.
+    if args.at_least.is_some() {
+        starter::check(&args.job[0])?;
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen(args.reload_on_hup) })?;
     let result = runtime.block_on(hold(&Arc::new(address), args, &mut signals, out));

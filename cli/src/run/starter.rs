@@ -5,12 +5,15 @@
 
 use super::group::Group;
 use super::terminal;
-use crate::failure::{Failure, LOST};
+use crate::failure::{Failure, LOST, Result};
 use crate::output::Output;
-use nix::unistd::{Pid, close, getpgid};
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, Pid, access, close, getpgid};
+use std::env;
 use std::ffi::OsString;
-use std::io::{ErrorKind, IsTerminal, stdin, stdout};
+use std::io::{self, ErrorKind, IsTerminal, stdin, stdout};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
 
 pub const ROLE: &str = "--internal-starter";
@@ -40,7 +43,26 @@ fn start(pipe: i32, mut group: Group, program: &OsString, args: &[OsString]) -> 
     {
         terminal::pass(caller, group.id);
     }
-    let error = Command::new(program).args(args).exec();
+    cannot_run(program, &Command::new(program).args(args).exec())
+}
+
+/// Fails if the job is missing or not executable.
+pub fn check(program: &OsString) -> Result {
+    let paths = match program.as_encoded_bytes().contains(&b'/') {
+        true => vec![PathBuf::from(program)],
+        false => match env::var_os("PATH") {
+            Some(all) => env::split_paths(&all).map(|folder| folder.join(program)).collect(),
+            None => return Ok(()),
+        },
+    };
+    if paths.iter().any(|it| it.is_file() && access(it, AccessFlags::X_OK).is_ok()) {
+        return Ok(());
+    }
+    let error = if paths.iter().any(|it| it.exists()) { Errno::EACCES } else { Errno::ENOENT };
+    Err(cannot_run(program, &error.into()))
+}
+
+fn cannot_run(program: &OsString, error: &io::Error) -> Failure {
     let code = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
     Failure::new(code, format!("cannot run {}: {error}", program.display()))
 }
