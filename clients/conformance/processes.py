@@ -34,7 +34,10 @@ class Process:
 
     def read(self, start: str = "") -> str:
         """Returns the rest of the next line, which must begin with `start`."""
-        self.at, line = self.lines.get(timeout=PATIENCE_S)
+        try:
+            self.at, line = self.lines.get(timeout=PATIENCE_S)
+        except queue.Empty:
+            raise AssertionError(f"expected {start!r}, got nothing within {PATIENCE_S} s") from None
         assert line.startswith(start), f"expected {start!r}, got {line!r}"
         return line.removeprefix(start).strip()
 
@@ -47,7 +50,7 @@ class Process:
 
 
 def within(limit_s: float, measure: Callable[[], float]) -> None:
-    """Checks a time limit. A busy machine can delay any process, so one of ten measurements must meet it."""
+    """Checks a speed, never a safety rule. A busy machine can delay any process, so one of ten tries is enough."""
     times = []
     for _ in range(10):
         times.append(measure())

@@ -22,12 +22,13 @@ PATIENCE_S = 30.0
 RESERVED: list[socket.socket] = []
 
 
-def eventually(what: str, condition: Callable[[], T]) -> T:
+def eventually(what: str, condition: Callable[[], T], limit_s: float = PATIENCE_S) -> T:
     """Waits until the condition returns a true value, and returns that value."""
-    end = time.monotonic() + PATIENCE_S
+    start = time.monotonic()
     while not (value := condition()):
-        assert time.monotonic() < end, f"{what}: not within {PATIENCE_S} s"
-        time.sleep(0.002)
+        waited_s = time.monotonic() - start
+        assert waited_s < limit_s, f"{what}: not within {limit_s} s"
+        time.sleep(min(0.002 + waited_s / 20, 0.05))
     return value
 
 
@@ -81,6 +82,9 @@ class Server:
 
     def freeze(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
+
+    def thaw(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
 
     def kill(self) -> None:
         self.process.kill()

@@ -1,0 +1,71 @@
+"""A network that can be slow, or drop packets without a word."""
+
+import re
+import socket
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+
+
+@dataclass
+class Link:
+    """A connection through the proxy, and all that its client has sent."""
+
+    client: socket.socket
+    server: socket.socket
+    sent: bytes = b""
+    is_cut: bool = False
+
+    def has_sent(self, pattern: bytes | None) -> bool:
+        return pattern is not None and bool(re.search(pattern, self.sent, re.IGNORECASE))
+
+
+class Proxy:
+    """Forwards to a port. A connection is slow or silent from the moment at which its client sends a pattern."""
+
+    def __init__(self, target: int) -> None:
+        self.slow_after: bytes | None = None
+        self.silent_after: bytes | None = None
+        self.delay_s = 0.0
+        self.links: list[Link] = []
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port: int = self.listener.getsockname()[1]
+        threading.Thread(target=self._accept, args=[target], daemon=True).start()
+
+    def _accept(self, target: int) -> None:
+        with suppress(OSError):
+            while True:
+                link = Link(self.listener.accept()[0], socket.create_connection(("127.0.0.1", target)))
+                self.links.append(link)
+                for source, sink in (link.client, link.server), (link.server, link.client):
+                    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+                    threading.Thread(target=self._forward, args=[link, source, sink], daemon=True).start()
+
+    def _forward(self, link: Link, source: socket.socket, sink: socket.socket) -> None:
+        with suppress(OSError):
+            while data := source.recv(65536):
+                if source is link.client:
+                    link.sent += data
+                    link.is_cut |= link.has_sent(self.silent_after)
+                elif link.has_sent(self.slow_after):
+                    time.sleep(self.delay_s)
+                if not link.is_cut:
+                    sink.sendall(data)
+        if not link.is_cut:
+            link.is_cut = True
+            with suppress(OSError):
+                sink.shutdown(socket.SHUT_RDWR)
+
+    def working(self, pattern: bytes) -> list[Link]:
+        return [link for link in self.links if link.has_sent(pattern) and not link.is_cut]
+
+    def cut(self, pattern: bytes) -> None:
+        """Silences the connections that have sent the pattern, but no later ones."""
+        for link in self.working(pattern):
+            link.is_cut = True
+
+    def kill(self) -> None:
+        for end in [self.listener, *(end for link in self.links for end in (link.client, link.server))]:
+            with suppress(OSError), end:
+                end.shutdown(socket.SHUT_RDWR)

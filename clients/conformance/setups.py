@@ -1,0 +1,178 @@
+"""The three kinds of servers on which the scenarios run."""
+
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import redis
+from proxy import Proxy
+from servers import Server, eventually
+
+HOST = "127.0.0.1"
+SLOT = 7629  # of the key `k`, and of all keys that begin with `{k}`
+
+
+class Single:
+    """One server. In each setup, `server` is the master of the key `k`, and workers connect to `ports`."""
+
+    name = "single"
+
+    def __init__(self, folder: Path, module: str | None, cleanup: ExitStack) -> None:
+        self.folder, self.module, self.cleanup = folder, module, cleanup
+        self.started: list[Server] = []
+        self.build()
+        self.wait_until_ready()
+        self.server.call("CONFIG", "RESETSTAT")
+
+    def build(self) -> None:
+        self.server = self.start()
+        self.masters, self.ports = [self.server], [self.server.port]
+
+    def start(self, *settings: str, sentinel: bool = False) -> Server:
+        module = [f"loadmodule {self.module}"] if self.module and not sentinel else []
+        server = Server(self.folder / str(len(self.started)), *module, *settings, module=False, sentinel=sentinel)
+        self.started.append(server)
+        self.cleanup.callback(server.kill)
+        return server
+
+    def wait_until_ready(self) -> None:
+        """Waits until the master of `k` takes requests."""
+
+    def restart(self, *options: str) -> None:
+        self.server.kill()
+        assert self.server.start(*options)
+
+    def proxy(self) -> Proxy:
+        proxy = Proxy(self.server.port)
+        self.cleanup.callback(proxy.kill)
+        return proxy
+
+    def reroute(self) -> Proxy:
+        """Puts a proxy between new workers and the master of `k`."""
+        proxy = self.proxy()
+        self.announce(proxy.port)
+        return proxy
+
+    def announce(self, port: int) -> None:
+        self.ports = [port]
+
+
+class Sentinel(Single):
+    """A master and two replicas with confirmed grants, and a sentinel that fails over only when it is told to."""
+
+    name = "sentinel"
+
+    def build(self) -> None:
+        self.server = self.start("redislock.confirm-grants yes")
+        follow = f"replicaof {HOST} {self.server.port}"
+        self.replicas = [self.start("redislock.confirm-grants yes", follow) for _ in range(2)]
+        self.sentinel = self.start(sentinel=True)
+        self.masters, self.ports = [self.server], [self.sentinel.port]
+        # A stall of the machine would stop the sentinel for 30 s. With the long period, it never demotes an old master.
+        self.sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100, "publish-period", 600_000)
+        self.wait_for_replicas()
+        self.monitor(self.server.port)
+
+    def monitor(self, port: int) -> None:
+        self.sentinel.call("SENTINEL", "MONITOR", "main", HOST, port, 2)
+
+        def linked() -> list[str]:
+            return [replica["master-link-status"] for replica in self.sentinel.call("SENTINEL", "REPLICAS", "main")]
+
+        eventually("the sentinel knows the replicas", lambda: linked() == ["ok", "ok"])
+
+    def wait_for_replicas(self) -> None:
+        for replica in self.replicas:
+            wait_for_link(replica)
+
+    def wait_until_ready(self) -> None:
+        eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "probe", "harness", 60_000))
+        self.server.call("LOCK.RELEASE", "probe", "harness")
+
+    def announce(self, port: int) -> None:
+        self.sentinel.call("SENTINEL", "REMOVE", "main")
+        self.monitor(port)
+
+    def promote(self) -> None:
+        def promoted() -> list[Server]:
+            succeeds(self.sentinel, "SENTINEL", "FAILOVER", "main")
+            eventually("the failover ends", ended)
+            return [replica for replica in self.replicas if replica.call("ROLE")[0] == "master"]
+
+        def ended() -> bool:
+            return "failover_in_progress" not in self.sentinel.call("SENTINEL", "MASTER", "main")["flags"]
+
+        self.masters = eventually("a replica is promoted", promoted)
+        (self.server,) = self.masters
+        self.wait_until_ready()
+
+    def fail_over(self) -> None:
+        self.server.kill()
+        self.promote()
+
+
+class Cluster(Single):
+    """Three masters. Workers get the ports of the two that do not have the key `k`."""
+
+    name = "cluster"
+
+    def build(self) -> None:
+        self.masters = [self.start("cluster-enabled yes") for _ in range(3)]
+        for number, (node, slots) in enumerate(
+            zip(self.masters, [(0, 5460), (5461, 10922), (10923, 16383)], strict=True)
+        ):
+            node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            node.call("CLUSTER", "ADDSLOTSRANGE", *slots)
+            for other in self.masters[:number]:
+                node.call("CLUSTER", "MEET", HOST, other.port)
+        self.server, self.ports = self.masters[1], [node.port for node in self.masters[::2]]
+
+    def wait_until_ready(self) -> None:
+        def is_up(node: Server) -> bool:
+            return "cluster_state:ok" in node.call("CLUSTER", "INFO")
+
+        eventually("the cluster is up", lambda: all(map(is_up, self.masters)))
+
+    def wait_until_known(self, port: int) -> None:
+        def knows(node: Server) -> bool:
+            return any(first <= SLOT <= last and at[1] == port for first, last, at, *_ in node.call("CLUSTER", "SLOTS"))
+
+        eventually("all nodes know the master of the slot", lambda: all(map(knows, self.masters)))
+
+    def announce(self, port: int) -> None:
+        self.server.call("CONFIG", "SET", "cluster-announce-port", port)
+        self.wait_until_known(port)
+
+    def move_slot(self) -> None:
+        source, target = self.server, self.masters[0]
+        source_id, target_id = source.call("CLUSTER", "MYID"), target.call("CLUSTER", "MYID")
+        target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source_id)
+        source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target_id)
+        source.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *source.call("KEYS", "*"))
+        for node in target, source, self.masters[2]:
+            node.call("CLUSTER", "SETSLOT", SLOT, "NODE", target_id)
+        self.server = target
+
+    def fail_over(self) -> None:
+        replica, master_id = self.start("cluster-enabled yes"), self.server.call("CLUSTER", "MYID")
+        for node in self.masters:
+            replica.call("CLUSTER", "MEET", HOST, node.port)
+        eventually("the replica knows its master", lambda: succeeds(replica, "CLUSTER", "REPLICATE", master_id))
+        wait_for_link(replica)
+        self.server.kill()
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        self.server = self.masters[1] = replica
+        self.wait_until_known(replica.port)
+        self.wait_until_ready()
+
+
+def succeeds(server: Server, *words: object) -> bool:
+    with suppress(redis.ResponseError):
+        return bool(server.call(*words))
+    return False
+
+
+def wait_for_link(replica: Server) -> None:
+    eventually("the replica follows", lambda: replica.client.info("replication")["master_link_status"] == "up")
+
+
+SETUPS = {setup.name: setup for setup in (Single, Sentinel, Cluster)}

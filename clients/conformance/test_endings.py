@@ -1,0 +1,62 @@
+"""The end of the process, and of the package's object."""
+
+import signal
+
+import pytest
+from processes import Process
+from scene import Scene
+from servers import eventually
+
+SIGNALS = pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
+
+
+def close(scene: Scene, worker: Process, *lines: str) -> None:
+    """Closes the package's object, and expects the lines in any order."""
+    scene.settle()
+    worker.send("close")
+    assert sorted(" ".join(worker.read().split()[:2]) for _ in lines) == sorted(lines)
+    eventually("the subscriptions end", lambda: not scene.channels())
+
+    def extenders() -> list[dict[str, str]]:
+        return [client for client in scene.server.client.client_list() if client["cmd"].lower().endswith("extend")]
+
+    eventually("the connections for extensions end", lambda: not extenders())
+    assert worker.process.poll() is None
+
+
+@SIGNALS
+def test_signal_in_work(scene: Scene, name: str) -> None:
+    holder = scene.holder()
+    holder.process.send_signal(signal.Signals[name])
+    holder.wait()
+    scene.expect_free()
+
+
+@SIGNALS
+def test_signal_in_wait(scene: Scene, name: str) -> None:
+    scene.take()
+    waiter = scene.waiter()
+    waiter.process.send_signal(signal.Signals[name])
+    scene.expect_empty_queue()
+    waiter.wait()
+
+
+def test_end_of_main(scene: Scene) -> None:
+    holder = scene.holder()
+    holder.send("exit")
+    holder.wait()
+    scene.expect_free()
+
+
+def test_close_in_wait(scene: Scene) -> None:
+    scene.take()
+    close(scene, scene.waiter(), "closed", "result error")
+    scene.expect_empty_queue()
+
+
+def test_close_in_work(scene: Scene) -> None:
+    holder = scene.holder(ttl=6000)
+    scene.expect_extension()
+    close(scene, holder, "closed", "stopped", "result lost")
+    scene.expect_free()
+    assert scene.counter("expired_leases") == 0

@@ -1,0 +1,134 @@
+"""The life of a hold."""
+
+import signal
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+import pytest
+from scene import EXPIRING, LONG, SOON_S, Scene, expect_loss, expect_stopped_by_now, finish
+from servers import Server, eventually
+
+
+def sleep_until_expired(scene: Scene) -> None:
+    while holds := scene.server.call("LOCK.INFO", "k")["held-by"]:
+        assert holds[0]["held-ms"] < 3 * EXPIRING, "the lease is still extended"
+        time.sleep(holds[0]["ttl-ms"] / 1000)
+
+
+@pytest.mark.parametrize("command", ["DEL k", "FLUSHALL"])
+def test_deleted(scene: Scene, command: str) -> None:
+    worker = scene.holder()
+    scene.settle()
+    scene.server.call(*command.split())
+    expect_loss(worker)
+
+
+@pytest.mark.setups("single", "cluster")  # With confirmed grants, the replicas still know the lock.
+def test_forgotten(scene: Scene) -> None:
+    worker = scene.holder()
+    scene.settle()
+    scene.setup.restart()
+    scene.setup.wait_until_ready()
+    start = time.monotonic()
+    expect_loss(worker)
+    assert worker.at - start < SOON_S
+
+
+def test_expired(scene: Scene) -> None:
+    worker = scene.holder(ttl=2000)
+    worker.process.send_signal(signal.SIGSTOP)
+    token = scene.take()
+    worker.process.send_signal(signal.SIGCONT)
+    expect_loss(worker)
+    worker.wait()
+    assert scene.hold()["token"] == token
+
+
+def test_slow_server(scene: Scene) -> None:
+    worker = scene.holder(ttl=5000)
+    scene.server.freeze()
+    time.sleep(2.5)
+    scene.server.thaw()
+    time.sleep(5)
+    finish(worker)
+    eventually("the lock is released", lambda: scene.calls("release"))
+    assert scene.counter("expired_leases") == 0
+
+
+@pytest.mark.parametrize("fault", [Server.freeze, Server.kill])
+def test_silent_server(scene: Scene, fault: Callable[[Server], None]) -> None:
+    worker = scene.holder(ttl=EXPIRING)
+    fault(scene.server)
+    time.sleep(EXPIRING / 1000)
+    expect_stopped_by_now(worker)
+
+
+def test_dead_network(scene: Scene) -> None:
+    proxy = scene.setup.reroute()
+    worker = scene.holder(ttl=EXPIRING)
+    proxy.silent_after = b""
+    proxy.cut(b"")
+    sleep_until_expired(scene)
+    expect_stopped_by_now(worker)
+
+
+@pytest.mark.parametrize("command", ["acquire", "extend"])
+def test_late_reply(scene: Scene, command: str) -> None:
+    proxy = scene.setup.reroute()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.M?" + command.encode(), 0.6
+    worker = scene.asker(ttl=EXPIRING)
+    eventually("the request arrives", lambda: scene.calls(command))
+    proxy.silent_after = rb"LOCK\.M?EXTEND"
+    scene.expect_grant(worker)
+    sleep_until_expired(scene)
+    expect_stopped_by_now(worker)
+
+
+def test_late_grant(scene: Scene) -> None:
+    proxy = scene.setup.reroute()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.", 0.6
+    assert not scene.asker(ttl=300, wait=2000).read("result").startswith("ok")
+    assert scene.calls("acquire")
+
+
+def test_silent_release(scene: Scene) -> None:
+    worker = scene.holder()
+    scene.server.freeze()
+    start = time.monotonic()
+    finish(worker)
+    assert worker.at - start < SOON_S
+
+
+def test_loss_says_why(scene: Scene) -> None:
+    worker = scene.holder(ttl=4000)
+    scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
+    eventually("the failure is logged", lambda: "no permissions" in scene.log.read_text())
+    assert "no permissions" in expect_loss(worker)
+
+
+def test_at_least(scene: Scene) -> None:
+    start = time.monotonic()
+    first = scene.holder(ttl=30_000, wait=0, at_least=LONG)
+    finish(first)
+    first.wait()
+    scene.asker(wait=0, at_least=LONG).read("result taken")
+    left_ms = scene.hold()["ttl-ms"]
+    assert LONG - 10 - (time.monotonic() - start) * 1000 <= left_ms < LONG
+
+    finish(scene.holder("{k}short", at_least=2000))
+    scene.expect_free("{k}short")
+
+
+def test_at_least_paused(scene: Scene) -> None:
+    worker = scene.holder(ttl=1000, wait=0, at_least=LONG)
+    worker.process.send_signal(signal.SIGSTOP)
+    time.sleep(1.5)
+    worker.process.send_signal(signal.SIGCONT)
+    # The package may or may not count the lock as lost.
+    time.sleep(0.3)
+    with suppress(BrokenPipeError):
+        worker.send("done")
+    worker.wait()
+    scene.asker(wait=0).read("result taken")
+    assert scene.hold()["ttl-ms"] > LONG - 100_000

@@ -1,0 +1,178 @@
+"""The life of a request."""
+
+import os
+import time
+
+import pytest
+from scene import LONG, Scene, expect_crowd, finish, start_crowd
+from servers import ROOT, eventually
+from setups import Cluster, Sentinel
+
+RELEASED = ROOT / "target/released/5f66fe7/libredis_lock.so"
+
+
+def test_acquire(scene: Scene) -> None:
+    worker = scene.holder()
+    worker.send("guard SET {k}data 1")
+    worker.read("guarded ok")
+    assert scene.server.call("GET", "{k}data") == "1"
+    finish(worker)
+    scene.expect_free()
+    assert (scene.calls("acquire"), scene.calls("release")) == (1, 1)
+
+
+def test_contention(scene: Scene) -> None:
+    workers = [scene.worker(), scene.worker()]
+    scene.take()
+    for worker in workers:
+        start_crowd(worker, callers=5, turns=10, log="{k}log")
+    scene.expect_waiters(10)
+    scene.free()
+    for worker in workers:
+        expect_crowd(worker, 50)
+    tokens = [int(token) for token in scene.server.call("LRANGE", "{k}log", 0, -1)]
+    assert len(tokens) == 100
+    assert tokens == sorted(set(tokens))
+
+
+def test_thousand_waiters(scene: Scene) -> None:
+    worker = scene.worker()
+    scene.take()
+    start_crowd(worker, callers=1000, log="{k}log")
+    scene.expect_waiters(1000)
+    assert scene.server.client.info("clients")["connected_clients"] < 50
+    scene.free()
+    expect_crowd(worker, 1000)
+    assert len(set(scene.server.call("LRANGE", "{k}log", 0, -1))) == 1000
+
+
+def test_no_polling(scene: Scene) -> None:
+    scene.expect_notifications(scene.worker())
+
+
+def test_cancelled(scene: Scene) -> None:
+    worker = scene.worker()
+    for batch in range(max(2, int(os.environ.get("CANCELLATIONS", 0)) // 500)):
+        # In every other batch, all callers give up. In the others, grants and cancellations race.
+        if batch % 2:
+            scene.take()
+        start_crowd(worker, callers=20, turns=25, cancel=20)
+        counts = dict(pair.split("=") for pair in worker.read("crowd").split())
+        assert counts["lost"] == counts["error"] == "0"
+        if batch % 2:
+            assert counts["ok"] == "0"
+            scene.expect_empty_queue()
+            scene.free()
+        scene.expect_free()
+        assert scene.counter("expired_leases") == 0, "a caller was left behind"
+
+
+def test_foreign(scene: Scene) -> None:
+    scene.server.call("SET", "k", "a lock of the old kind")
+    waiter = scene.asker()
+    for wait in 0, 1000:
+        assert "a client of another kind" in scene.asker(wait=wait).read("result taken")
+    assert scene.server.call("GETDEL", "k") == "a lock of the old kind"
+    scene.expect_grant(waiter)
+    finish(waiter)
+
+
+def test_restarted(scene: Scene) -> None:
+    token, waiter = scene.take(), scene.waiter()
+    scene.server.call("SAVE")
+    scene.setup.restart()
+    scene.setup.wait_until_ready()
+    scene.expect_waiters(1)
+    scene.free()
+    assert scene.expect_grant(waiter) > token
+    finish(waiter)
+
+
+@pytest.mark.setups("sentinel", "cluster")  # One server has no replica.
+def test_failover(scene: Scene) -> None:
+    assert isinstance(scene.setup, Sentinel | Cluster)
+    holder = scene.holder()
+    token, waiter = scene.hold()["token"], scene.waiter()
+    scene.setup.fail_over()
+    scene.expect_waiters(1)
+    assert scene.hold()["token"] == token
+    finish(holder)
+    assert scene.expect_grant(waiter) > token
+    finish(waiter)
+
+
+@pytest.mark.setups("single", "cluster")  # Confirmed grants replace the quarantine.
+def test_quarantine(scene: Scene) -> None:
+    scene.setup.restart("--redislock.quarantine", "yes")
+    scene.setup.wait_until_ready()
+    waiter = scene.asker()
+    for wait in 0, 1000:
+        scene.asker(wait=wait).read("result quarantine")
+    scene.server.call("CONFIG", "SET", "redislock.quarantine", "no")
+    scene.expect_grant(waiter)
+    finish(waiter)
+
+
+def test_no_replicas(scene: Scene) -> None:
+    scene.server.call("CONFIG", "SET", "min-replicas-to-write", 3)
+    waiter = scene.asker()
+    eventually("a request is refused", lambda: "errorstat_NOREPLICAS" in scene.server.client.info("errorstats"))
+    assert "NOREPLICAS" in scene.asker(wait=1500).read("result error")
+    scene.server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    scene.expect_grant(waiter)
+    finish(waiter)
+
+
+@pytest.mark.setups("sentinel")  # Only this setup has confirmed grants.
+def test_unconfirmed(scene: Scene) -> None:
+    assert isinstance(scene.setup, Sentinel)
+    scene.take()
+    waiter, before = scene.waiter(), scene.counter("withheld_replies")
+    for replica in scene.setup.replicas:
+        replica.freeze()
+    scene.free()
+    eventually("the waiter asks again", lambda: scene.counter("withheld_replies") >= before + 2)
+    time.sleep(1.2)  # The server refuses a grant after a second.
+    assert waiter.lines.empty()
+    for replica in scene.setup.replicas:
+        replica.thaw()
+    scene.expect_grant(waiter)
+    finish(waiter)
+
+
+def test_retired(scene: Scene) -> None:
+    holder, waiter = scene.holder(ttl=5000), scene.waiter()
+    scene.server.call("CONFIG", "SET", "redislock.retire", "yes")
+    assert "RETIRED" in waiter.read("result error")
+    scene.expect_extension()
+    finish(holder)
+    scene.expect_free()
+
+
+def test_short_ttl(scene: Scene) -> None:
+    # A busy machine can cost so short a lease, so only the request counts.
+    scene.server.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 10_000)
+    scene.asker(ttl=10)
+    eventually("the lock is requested", lambda: scene.calls("acquire"))
+    commands = [entry[3] for entry in scene.server.call("SLOWLOG", "GET", -1)]
+    assert any(words[0].upper().endswith("ACQUIRE") and "10" in words for words in commands)
+
+
+@pytest.mark.setups("single", "cluster")  # Confirmed grants need the module.
+@pytest.mark.module(None)
+def test_no_module(scene: Scene) -> None:
+    assert "has not loaded redis-lock" in scene.asker().read("result error")
+
+
+@pytest.mark.setups("single", "cluster")  # That module has no confirmed grants.
+@pytest.mark.module(str(RELEASED))
+@pytest.mark.skipif(not RELEASED.exists(), reason="`scripts/released 5f66fe7` builds the module")
+def test_released_module(scene: Scene) -> None:
+    holder, waiter = scene.holder(ttl=5000, wait=0), scene.waiter()
+    scene.asker(wait=0).read("result taken")
+    scene.expect_extension()
+    finish(holder)
+    scene.expect_grant(waiter)
+    assert scene.hold()["ttl-ms"] > LONG / 2
+    finish(waiter)
+    scene.expect_free()
