@@ -156,7 +156,8 @@ class Cluster(Single):
         replica, master_id = self.start("cluster-enabled yes"), self.server.call("CLUSTER", "MYID")
         for node in self.masters:
             replica.call("CLUSTER", "MEET", HOST, node.port)
-        eventually("the replica knows its master", lambda: succeeds(replica, "CLUSTER", "REPLICATE", master_id))
+        eventually("the replica knows all slots", lambda: len(replica.call("CLUSTER", "SLOTS")) == 3)
+        replica.call("CLUSTER", "REPLICATE", master_id)
         wait_for_link(replica)
         self.server.kill()
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
