@@ -1,5 +1,6 @@
 """Chooses the servers and setups of each scenario. scripts/conformance explains the variables."""
 
+import fcntl
 import os
 import zlib
 from collections.abc import Iterator
@@ -32,6 +33,14 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     places = [(first, setup) for setup in setups] + more
     names = [f"{setup}-{Path(program).name}" for program, setup in places]
     metafunc.parametrize("scene", places, ids=names, indirect=True)
+
+
+@pytest.fixture
+def turn() -> Iterator[None]:
+    """Scenarios that need a core for themselves take turns, also with those of other packages."""
+    with Path(__file__).open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 @pytest.fixture

@@ -69,6 +69,14 @@ class Scene:
         stats = {name.lower(): stat["calls"] for name, stat in self.server.client.info("commandstats").items()}
         return sum(stats.get(f"cmdstat_lock.{form}{command}", 0) for form in ("", "m"))
 
+    def record(self) -> None:
+        self.server.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100_000)
+
+    def requests(self) -> list[tuple[str, list[str]]]:
+        """Returns the connection and the words of each ACQUIRE since `record`."""
+        entries = self.server.call("SLOWLOG", "GET", -1)
+        return [(address, words) for _, _, _, words, address, *_ in entries if words[0].upper().endswith("ACQUIRE")]
+
     def counter(self, name: str) -> int:
         return int(self.server.client.info("redislock")[f"redislock_{name}"])
 

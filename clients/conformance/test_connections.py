@@ -91,7 +91,9 @@ def test_burst(scene: Scene) -> None:
     # One connection would need 15 s for the burst, which is five leases.
     proxy.slow_after, proxy.delay_s = b"PSYNC", 0.05
     worker = scene.holder(ttl=3000)
+    scene.record()
     start_crowd(worker, callers=300, key="key:#")
     expect_crowd(worker, 300)
     finish(worker)
     assert scene.counter("expired_leases") == 0
+    assert len({address for address, _ in scene.requests()}) > 1, "all requests have used one connection"

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from scene import LONG, Scene, expect_crowd, finish, start_crowd
-from servers import ROOT, eventually
+from servers import PATIENCE_S, ROOT, eventually
 from setups import Cluster, Sentinel
 
 RELEASED = ROOT / "target/released/5f66fe7/libredis_lock.so"
@@ -35,6 +35,7 @@ def test_contention(scene: Scene) -> None:
     assert tokens == sorted(set(tokens))
 
 
+@pytest.mark.usefixtures("turn")
 def test_thousand_waiters(scene: Scene) -> None:
     worker = scene.worker()
     scene.take()
@@ -42,6 +43,7 @@ def test_thousand_waiters(scene: Scene) -> None:
     scene.expect_waiters(1000)
     assert scene.server.client.info("clients")["connected_clients"] < 50
     scene.free()
+    eventually("all have had the lock", lambda: scene.server.call("LLEN", "{k}log") == 1000, 3 * PATIENCE_S)
     expect_crowd(worker, 1000)
     assert len(set(scene.server.call("LRANGE", "{k}log", 0, -1))) == 1000
 
@@ -70,7 +72,7 @@ def test_cancelled(scene: Scene) -> None:
 def test_foreign(scene: Scene) -> None:
     scene.server.call("SET", "k", "a lock of the old kind")
     waiter = scene.asker()
-    for wait in 0, 1000:
+    for wait in 0, 2500:
         assert "a client of another kind" in scene.asker(wait=wait).read("result taken")
     assert scene.server.call("GETDEL", "k") == "a lock of the old kind"
     scene.expect_grant(waiter)
@@ -106,7 +108,7 @@ def test_quarantine(scene: Scene) -> None:
     scene.setup.restart("--redislock.quarantine", "yes")
     scene.setup.wait_until_ready()
     waiter = scene.asker()
-    for wait in 0, 1000:
+    for wait in 0, 2500:
         scene.asker(wait=wait).read("result quarantine")
     scene.server.call("CONFIG", "SET", "redislock.quarantine", "no")
     scene.expect_grant(waiter)
@@ -117,7 +119,7 @@ def test_no_replicas(scene: Scene) -> None:
     scene.server.call("CONFIG", "SET", "min-replicas-to-write", 3)
     waiter = scene.asker()
     eventually("a request is refused", lambda: "errorstat_NOREPLICAS" in scene.server.client.info("errorstats"))
-    assert "NOREPLICAS" in scene.asker(wait=1500).read("result error")
+    assert "NOREPLICAS" in scene.asker(wait=2500).read("result error")
     scene.server.call("CONFIG", "SET", "min-replicas-to-write", 0)
     scene.expect_grant(waiter)
     finish(waiter)
@@ -151,11 +153,9 @@ def test_retired(scene: Scene) -> None:
 
 def test_short_ttl(scene: Scene) -> None:
     # A busy machine can cost so short a lease, so only the request counts.
-    scene.server.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 10_000)
+    scene.record()
     scene.asker(ttl=10)
-    eventually("the lock is requested", lambda: scene.calls("acquire"))
-    commands = [entry[3] for entry in scene.server.call("SLOWLOG", "GET", -1)]
-    assert any(words[0].upper().endswith("ACQUIRE") and "10" in words for words in commands)
+    assert all("10" in words for _, words in eventually("the lock is requested", scene.requests))
 
 
 @pytest.mark.setups("single", "cluster")  # Confirmed grants need the module.
