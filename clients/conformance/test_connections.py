@@ -10,7 +10,7 @@ SUBSCRIPTION = rb"SUBSCRIBE\s+\S+\s+\S*:grants:"
 
 def test_no_channels(scene: Scene) -> None:
     for master in scene.setup.masters:
-        master.call("ACL", "SETUSER", "default", "resetchannels")
+        master.call("ACL", "SETUSER", "default", "resetchannels", "&__sentinel__:hello")
     holder, waiter = scene.holder(ttl=5000), scene.waiter()
     scene.expect_extension()
     finish(holder)
