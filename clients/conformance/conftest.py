@@ -2,7 +2,7 @@
 
 import fcntl
 import os
-import zlib
+import random
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -29,7 +29,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     first, *others = os.environ["SERVERS"].split()
     more = [(program, setup) for program in others for setup in setups]
     if more and not os.environ.get("EVERYTHING"):
-        more = [more[zlib.crc32(f"{os.environ['ROTATION']} {metafunc.function.__name__}".encode()) % len(more)]]
+        choice = random.Random(f"{os.environ['ROTATION']} {metafunc.function.__name__}")
+        more = choice.sample(more, choice.randint(0, 1))
     places = [(first, setup) for setup in setups] + more
     names = [f"{setup}-{Path(program).name}" for program, setup in places]
     metafunc.parametrize("scene", places, ids=names, indirect=True)
