@@ -1,9 +1,14 @@
 package redislock
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // instant is a time on a clock that keeps running while the machine is suspended.
 type instant time.Duration
+
+const never = instant(math.MaxInt64)
 
 func (i instant) add(d time.Duration) instant { return i + instant(d) }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,9 @@ var (
 	// ErrNested means that the work of a lock has requested the same key again, and would wait for itself. The
 	// enclosing lock is still held. After [WithWait] or [Mutex.TryLock], the error is ErrTaken too.
 	ErrNested = errors.New("redislock: an enclosing lock already holds this key")
+
+	// ErrClosed means that [Client.Close] was called before the lock was granted.
+	ErrClosed = errors.New("redislock: the Client is closed")
 )
 
 // failure is an error with a text of its own. Callers can test for each of its causes.
@@ -47,6 +51,7 @@ var milliseconds = regexp.MustCompile(`\d+ ms`)
 // explain describes errors of the server whose own text does not help the users of this package.
 func explain(err error) error {
 	switch {
+	case err == nil || err == redis.Nil:
 	case redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("this server has not loaded redis-lock: %w", err)
 	case redis.HasErrorPrefix(err, "WRONGTYPE"):
@@ -97,17 +102,29 @@ var notifyRefusal = regexp.MustCompile(`^(ERR syntax error: '?|(NOPERM|CROSSSLOT
 // refusesNotify reports whether the server has refused a command because of its option NOTIFY.
 func refusesNotify(err error) bool { return err != nil && notifyRefusal.MatchString(err.Error()) }
 
-// isTemporary reports whether the client should repeat its request after this error.
-func isTemporary(err error) bool {
+// code returns the first word of the server's error, or "" if the error is no reply.
+func code(err error) string {
 	var refusal redis.Error
 	if !errors.As(err, &refusal) {
-		return !errors.Is(err, redis.ErrClosed)
+		return ""
 	}
-	code, _, _ := strings.Cut(refusal.Error(), " ")
-	switch code {
-	case "MOVED", "ASK", "LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY",
-		"QUARANTINE", "UNBLOCKED":
+	word, _, _ := strings.Cut(refusal.Error(), " ")
+	return word
+}
+
+// doubtsMaster reports whether an error suggests that the master has died or changed.
+func doubtsMaster(err error) bool {
+	switch code(err) {
+	case "":
+		return !errors.Is(err, redis.ErrClosed)
+	case "NOREPLICAS", "READONLY", "UNBLOCKED", "MASTERDOWN", "MOVED", "ASK":
 		return true
 	}
 	return false
+}
+
+// isTemporary reports whether the client should repeat its request after this error.
+func isTemporary(err error) bool {
+	return doubtsMaster(err) ||
+		slices.Contains([]string{"QUARANTINE", "LOADING", "BUSY", "TRYAGAIN", "CLUSTERDOWN"}, code(err))
 }

@@ -50,7 +50,7 @@ func (m *Mutex) Token() int64 {
 
 // Unlock releases the lock, and returns [ErrLost] if the lock had already been lost. If the server does not answer,
 // Unlock returns [ErrLost] only if the lease has expired according to the local clock. If Unlock cannot reach the
-// server, the lock stays held until the lease expires.
+// server, the lock stays held until the lease expires. [Cause] says why a lock was lost.
 //
 // Unlock waits for the server for at most half a second, and never beyond the end of the lease.
 func (m *Mutex) Unlock() error {
@@ -59,7 +59,10 @@ func (m *Mutex) Unlock() error {
 		return errors.New("redislock: Unlock of an unlocked Mutex")
 	}
 	defer func() { <-m.locked }()
-	return hold.end()
+	if hold.end() != nil {
+		return ErrLost // Programs compare it with ==.
+	}
+	return nil
 }
 
 func (m *Mutex) lock(ctx context.Context, wait time.Duration) (context.Context, error) {
@@ -68,6 +71,9 @@ func (m *Mutex) lock(ctx context.Context, wait time.Duration) (context.Context, 
 	}
 	if err := m.settings.check(); err != nil {
 		return fail(err)
+	}
+	if m.client.open.Err() != nil {
+		return fail(ErrClosed)
 	}
 	outer := enclosing(ctx, m.client)
 	if m.isBlockedBy(outer) {
@@ -88,6 +94,8 @@ func (m *Mutex) lock(ctx context.Context, wait time.Duration) (context.Context, 
 		case m.locked <- struct{}{}:
 		case <-waiting.Done():
 			return fail(context.Cause(waiting))
+		case <-m.client.open.Done():
+			return fail(ErrClosed)
 		}
 	}
 	request := newRequest(m.client, &m.settings, outer)
@@ -96,7 +104,7 @@ func (m *Mutex) lock(ctx context.Context, wait time.Duration) (context.Context, 
 		<-m.locked
 		return fail(grant.err)
 	}
-	hold, work := startHold(ctx, request, grant)
+	hold := startHold(ctx, request, grant)
 	m.hold.Store(hold)
-	return withHolds(work, m.client, append(outer, hold)), nil
+	return hold.work, nil
 }

@@ -5,17 +5,33 @@ import (
 	"slices"
 )
 
-// holdsKey is the key of the context value that lists the enclosing holds of one client, from the outermost inwards.
-type holdsKey struct{ client *Client }
+// holdKey is the key of the context value with the innermost hold.
+type holdKey struct{}
 
-func withHolds(ctx context.Context, client *Client, holds []*hold) context.Context {
-	return context.WithValue(ctx, holdsKey{client}, holds)
+func innermost(ctx context.Context) *hold {
+	h, _ := ctx.Value(holdKey{}).(*hold)
+	return h
 }
 
-// enclosing returns those holds of a context that have not ended.
-func enclosing(ctx context.Context, client *Client) []*hold {
-	holds, _ := ctx.Value(holdsKey{client}).([]*hold)
-	return slices.DeleteFunc(slices.Clone(holds), func(h *hold) bool { return h.running.Err() != nil })
+// enclosing returns those holds of a context and a client that have not ended, from the innermost outwards.
+func enclosing(ctx context.Context, client *Client) (holds []*hold) {
+	for h := innermost(ctx); h != nil; h = h.outer {
+		if h.client == client && !h.ended.Load() && h.loss.Load() == nil {
+			holds = append(holds, h)
+		}
+	}
+	return holds
+}
+
+// Cause is like [context.Cause], but says why a lock was lost. If the lock of ctx or an enclosing lock was lost, Cause
+// returns an error that wraps [ErrLost] and names the reason, also after [Mutex.Unlock].
+func Cause(ctx context.Context) error {
+	for h := innermost(ctx); h != nil; h = h.outer {
+		if loss := h.loss.Load(); loss != nil {
+			return *loss
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // isBlockedBy reports whether the Mutex cannot be locked before one of these holds has ended.

@@ -1,7 +1,9 @@
 package redislock
 
 import (
+	"cmp"
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -19,6 +21,7 @@ type settings struct {
 	cooldown time.Duration
 	atLeast  time.Duration
 	mode     []any
+	logger   *slog.Logger
 	holders  int // how many holders the mode allows
 }
 
@@ -37,8 +40,8 @@ func newSettings(key string, options ...[]Option) settings {
 
 // check rejects times whose unit the caller has probably forgotten, as in WithTTL(30).
 func (s *settings) check() error {
-	if s.ttl < 100*time.Millisecond {
-		return fmt.Errorf("the ttl is %v, but must be at least 100ms; for 30 seconds write 30*time.Second", s.ttl)
+	if s.ttl < 10*time.Millisecond {
+		return fmt.Errorf("the ttl is %v, but must be at least 10ms; for 30 seconds write 30*time.Second", s.ttl)
 	}
 	if s.atLeast != 0 && s.atLeast < time.Millisecond {
 		return fmt.Errorf("WithAtLeast needs 1ms or more, not %v; for 10 minutes write 10*time.Minute", s.atLeast)
@@ -46,13 +49,15 @@ func (s *settings) check() error {
 	return nil
 }
 
+func (s *settings) log() *slog.Logger { return cmp.Or(s.logger, slog.Default()) }
+
 // validUntil returns the deadline of a lease that the client requested at the given time. The deadline includes a
 // safety margin, because the clocks of client and server may run at different speeds.
 func (s *settings) validUntil(asked instant) instant {
 	return asked.add(s.ttl - s.ttl/100 - 2*time.Millisecond)
 }
 
-// WithTTL sets the length of the lease, which is at least 100 ms, and 30 s by default. The package extends the lease
+// WithTTL sets the length of the lease, which is at least 10 ms, and 30 s by default. The package extends the lease
 // while the lock is held. If the program crashes, the lock stays held until the lease expires.
 func WithTTL(ttl time.Duration) Option { return func(s *settings) { s.ttl = ttl } }
 
@@ -83,3 +88,6 @@ func WithKeys(keys ...string) Option { return func(s *settings) { s.keys = appen
 // WithName sets the name that each owner contains. The default is the name of the program. A nested lock
 // normally has the owner of the enclosing lock.
 func WithName(name string) Option { return func(s *settings) { s.name = name } }
+
+// WithLogger sets the logger for failed extensions and lost locks. The default is [slog.Default].
+func WithLogger(logger *slog.Logger) Option { return func(s *settings) { s.logger = logger } }

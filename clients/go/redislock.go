@@ -12,22 +12,33 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
 // Client acquires locks, and is safe for concurrent use. Create only one Client per program, because all locks of a
-// Client share one pub/sub connection.
+// Client share its connections.
 type Client struct {
 	redis    redis.UniversalClient
-	grants   *grants
+	notices  *notices
+	links    *links
 	defaults []Option
+
+	open  context.Context // ends when Close begins
+	close context.CancelFunc
+
 	reached  atomic.Bool // the server has answered at least once
+	prompt   atomic.Bool // the last reply has come at once
+	rewrites atomic.Bool // a hook changes the keys of commands
 }
 
-// New returns a [Client] that sends its commands through r. The default options apply to all locks of the Client.
+// New returns a [Client] that requests its locks through r. The default options apply to all locks of the Client.
 func New(r redis.UniversalClient, defaults ...Option) *Client {
-	return &Client{redis: r, grants: newGrants(r), defaults: defaults}
+	c := &Client{redis: r, notices: newNotices(r), defaults: defaults}
+	c.links = newLinks(r, c.notices)
+	c.open, c.close = context.WithCancel(context.Background())
+	return c
 }
 
 // Do waits for the lock of key, runs the given function, and releases the lock.
@@ -35,8 +46,9 @@ func New(r redis.UniversalClient, defaults ...Option) *Client {
 // If the lock is lost, Do cancels the context of the given function with the cause [ErrLost]. To reject late writes,
 // send the fencing token with every write: see [Client.Guard] and [ExecFenced].
 //
-// Do returns the error of the given function, joined with [ErrLost] if the lock was lost before the function returned.
-// If ctx ends while Do waits for the lock, Do returns the reason why ctx ended.
+// Do returns the error of the given function. If the lock was lost before the function returned, Do joins that error
+// with [ErrLost] and the reason for the loss. If the function returns ErrLost itself, Do returns it unchanged. If ctx
+// ends while Do waits for the lock, Do returns the reason why ctx ended.
 //
 // Locks that are requested with the context of the given function belong to the same unit of work: see [ErrDeadlock]
 // and [ErrNested].
@@ -49,9 +61,21 @@ func (c *Client) Do(
 		return err
 	}
 	defer func() { // also after a panic
-		if lost := m.Unlock(); lost != nil && !errors.Is(err, ErrLost) {
-			err = errors.Join(lost, err)
+		if loss := m.hold.Load().end(); loss != nil && err != ErrLost {
+			err = errors.Join(loss, err)
 		}
 	}()
 	return work(held, m.Token())
+}
+
+// Close ends all waits with [ErrClosed], and tells all holders that their locks are lost. It gives them half a second
+// to release their locks, and then closes the connections of the package. It does not close the go-redis client. The
+// error is always nil.
+func (c *Client) Close() error {
+	c.close()
+	for limit := now().add(releaseTimeout); c.notices.hasRequests() && now() < limit; {
+		time.Sleep(time.Millisecond)
+	}
+	c.links.close()
+	return nil
 }

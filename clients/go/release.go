@@ -14,71 +14,87 @@ const (
 )
 
 // withdraw removes the owner from the wait queue, and from the lock if the server has granted it meanwhile.
-func (r *request) withdraw() {
-	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
-	defer cancel()
-	await(ctx, func() reply { return r.release("CANCEL", refuse.Milliseconds()) })
-}
+func (r *request) withdraw() { r.release(releaseTimeout, "CANCEL", refuse.Milliseconds()) }
 
-// end gives up the lock, and returns [ErrLost] if it was lost. If the server does not answer in time, the command is
-// repeated in the background.
+// end gives up the lock. If the lock was lost, it returns [ErrLost] with the reason.
 func (h *hold) end() error {
 	h.stop()
-	<-h.stopped
-	left := time.Duration(h.deadline - now())
-	lost := h.lost || left <= 0
+	at := now()
+	limit := min(time.Duration(h.deadline-at), releaseTimeout)
+	if limit <= 0 {
+		h.lose(expired)
+	} else if h.client.open.Err() != nil {
+		h.lose(closed)
+	}
 	h.cancel(nil)
-	ctx, cancel := context.WithTimeout(context.Background(), min(left, releaseTimeout))
-	defer cancel()
 	var answer reply
-	reusable := false
+	reusable, early := false, at < h.granted.add(h.atLeast)
 	switch {
-	case lost && h.cooldown > 0: // LOCK.RELEASE would end the cooldown.
-	case h.rest() > 0:
-		answer = await(ctx, h.keepForRest)
-	case h.nested && !h.pending && !lost: // The unit of work may need the keys again, which CANCEL would prevent.
-		answer = await(ctx, func() reply { return h.release("TOKEN", h.token) })
+	case h.forfeit && (early || h.cooldown > 0): // LOCK.RELEASE would end the time of WithAtLeast, or the cooldown.
+	case early:
+		answer = h.keepForRest(limit)
+	case h.nested && !h.pending && !h.forfeit: // The unit of work may need the keys again, which CANCEL would prevent.
+		answer = h.release(limit, "TOKEN", h.token)
 		reusable = answer.number == 1
 	default:
-		answer = await(ctx, func() reply { return h.release("TOKEN", h.token, "CANCEL", refuse.Milliseconds()) })
+		answer = h.release(limit, "TOKEN", h.token, "CANCEL", refuse.Milliseconds())
 	}
 	h.close(reusable)
-	if lost || saysLost(answer) {
-		return ErrLost
+	if answer.asked != 0 && saysLost(answer) {
+		h.lose(gone)
+	}
+	if loss := h.loss.Load(); loss != nil {
+		return *loss
 	}
 	return nil
 }
 
-// rest returns what remains of the time of [WithAtLeast].
-func (h *hold) rest() time.Duration { return time.Duration(h.granted.add(h.atLeast) - now()) }
-
 // keepForRest lets the lease expire at the time of [WithAtLeast].
-func (h *hold) keepForRest() reply {
-	h.extending.Wait() // An earlier LOCK.EXTEND that arrived later would make the lease longer again.
-	return h.client.insist(func() command {
-		return newCommand("EXTEND", h.keys, h.unit.owner, max(h.rest().Milliseconds(), 1), "TOKEN", h.token, "EXACT")
+func (h *hold) keepForRest(limit time.Duration) reply {
+	return within(limit, func() reply {
+		h.extending.Wait() // An earlier LOCK.EXTEND that arrived later would make the lease longer again.
+		return h.insist(false, func() call {
+			rest := max(time.Duration(h.granted.add(h.atLeast)-now()), 0).Milliseconds() + 1
+			return call{name: "EXTEND", args: []any{h.unit.owner, rest, "TOKEN", h.token, "EXACT"}}
+		})
 	})
 }
 
-func (r *request) release(options ...any) reply {
-	args := append([]any{r.unit.owner}, options...)
-	return r.client.insist(func() command { return newCommand("RELEASE", r.keys, args...) })
+// release sends LOCK.RELEASE. If the server has not answered within the limit, it goes on in the background.
+func (r *request) release(limit time.Duration, options ...any) reply {
+	release, repeated := call{name: "RELEASE", args: append([]any{r.unit.owner}, options...), once: true}, false
+	if release.via = r.client.direct(limit); release.via != nil && limit == releaseTimeout {
+		answer := r.run(context.Background(), release, "")
+		if answer.err == nil || !isTemporary(answer.err) {
+			return answer
+		}
+		limit, repeated = limit-time.Duration(answer.answered-answer.asked), mayHaveRun(answer.err)
+	}
+	return within(limit, func() reply { return r.insist(repeated, func() call { return release }) })
 }
 
-// insist repeats a command that ends a hold until the server answers, for a limited time.
-func (c *Client) insist(build func() command) reply {
+func within(limit time.Duration, run func() reply) reply {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return await(ctx, nil, run)
+}
+
+// insist repeats a command that ends a hold until the server answers, for a limited time. If repeated is true, the
+// server may have run the command already.
+func (r *request) insist(repeated bool, build func() call) reply {
 	ctx, cancel := context.WithTimeout(context.Background(), refuse)
 	defer cancel()
-	for repeated := false; ; time.Sleep(poll) {
-		cmd := build()
-		cmd.once = true // A second RELEASE returns 0, even if the first one released the lock.
-		answer := c.run(ctx, cmd)
+	for ; ; time.Sleep(poll) {
+		c := build()
+		c.via, c.once = r.client.redis.Process, true // A second RELEASE returns 0, even if the first one has worked.
+		answer := r.run(ctx, c, "")
 		if repeated && saysLost(answer) {
 			return reply{err: errors.New("an earlier request may have released the lock")}
 		}
-		if answer.err == nil || ctx.Err() != nil || !isTemporary(answer.err) {
+		if answer.err == nil || !isTemporary(answer.err) || ctx.Err() != nil || r.client.links.life.Err() != nil {
 			return answer
 		}
+		r.client.links.reloadSlots()
 		repeated = repeated || mayHaveRun(answer.err)
 	}
 }

@@ -64,6 +64,12 @@ func (u *unit) dismiss(keys []string, reusable bool) {
 
 // newOwner returns a unique owner that contains the host name, the process ID and the given name.
 func newOwner(name string) string {
-	host, _ := os.Hostname()
-	return fmt.Sprintf("%.100s:%d:%.200s:%s", host, os.Getpid(), name, rand.Text()[:13])
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return fmt.Sprintf("%s:%.200s:%x", process(), name, random)
 }
+
+var process = sync.OnceValue(func() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.100s:%d", host, os.Getpid())
+})
