@@ -18,8 +18,7 @@ const brief = 20 * time.Millisecond
 // hold is a granted request. While keepAlive runs, deadline, trouble and forfeit belong to it.
 type hold struct {
 	*request
-	token    int64
-	granted  instant
+	grant    reply // has the token
 	deadline instant
 	trouble  error // why the last LOCK.EXTEND has failed, unless a later one has succeeded
 	loss     atomic.Pointer[error]
@@ -29,7 +28,6 @@ type hold struct {
 	work   context.Context
 	cancel context.CancelCauseFunc // ends work
 
-	starter   *time.Timer // starts keepAlive
 	ended     atomic.Bool
 	keeping   sync.WaitGroup // keepAlive
 	extending sync.WaitGroup // the LOCK.EXTEND commands without a reply
@@ -38,22 +36,18 @@ type hold struct {
 // startHold plans the extensions of a grant.
 func startHold(ctx context.Context, r *request, grant reply) *hold {
 	h := &hold{
-		request: r, token: grant.number, granted: grant.answered, deadline: r.validUntil(grant.asked),
+		request: r, grant: grant, deadline: r.validUntil(grant.asked),
 		outer: innermost(ctx),
 	}
 	h.work, h.cancel = context.WithCancelCause(context.WithValue(ctx, holdKey{}, h))
-	h.keeping.Add(1)
-	h.starter = time.AfterFunc(min(brief, time.Duration(grant.asked.add(r.ttl/3)-grant.answered)), func() {
-		defer h.keeping.Done()
-		h.keepAlive(grant)
-	})
+	r.client.starter.add(h, min(grant.answered.add(brief), grant.asked.add(r.ttl/3)))
 	return h
 }
 
 // stop ends the extensions.
 func (h *hold) stop() {
 	h.ended.Store(true)
-	if !h.starter.Stop() {
+	if !h.client.starter.remove(h) {
 		h.wake()
 		h.keeping.Wait()
 	}
@@ -87,13 +81,14 @@ var errSilent = errors.New("the server does not answer")
 
 // keepAlive extends the lease each time a third of the ttl has passed, and whenever the lock may have been lost. It
 // returns when the hold has ended.
-func (h *hold) keepAlive(grant reply) {
+func (h *hold) keepAlive() {
+	defer h.keeping.Done()
 	running, stop := context.WithCancel(context.WithoutCancel(h.work))
 	defer stop()
 	links, notices, replies := h.client.links, h.client.notices, make(chan reply)
-	next := grant.asked.add(h.ttl / 3)
-	if grant.channel == notices.channel {
-		links.listen(h.request, grant)
+	next := h.grant.asked.add(h.ttl / 3)
+	if h.grant.channel == notices.channel {
+		links.listen(h.request, h.grant)
 	} else if notices.allows(forLosses) { // The server does not report a loss on a shard channel.
 		next = 0
 	}
@@ -154,7 +149,7 @@ func (h *hold) keepAlive(grant reply) {
 func (h *hold) extend(running context.Context, via redis.ProcessHook, replies chan<- reply) {
 	h.extending.Add(1)
 	go func() {
-		args := []any{h.unit.owner, h.ttl.Milliseconds(), "TOKEN", h.token}
+		args := []any{h.unit.owner, h.ttl.Milliseconds(), "TOKEN", h.grant.number}
 		answer := h.runNotifying(running, call{name: "EXTEND", args: args, once: true, via: via}, forLosses)
 		h.extending.Done()
 		select {

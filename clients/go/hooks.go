@@ -46,22 +46,3 @@ var withTimeoutKeepsHooks = sync.OnceValue(func() (keeps bool) {
 	client.WithTimeout(time.Second).Ping(context.Background())
 	return keeps
 })
-
-// direct returns a way to send a command in the caller's goroutine, which ends after the timeout, or nil. A second
-// goroutine would cost more than the command. Nothing but a timeout interrupts go-redis, and a timeout costs the
-// connection. So this way is only for a server that answers at once.
-func (c *Client) direct(timeout time.Duration) redis.ProcessHook {
-	client, ok := c.redis.(*redis.Client)
-	if !ok || !c.prompt.Load() || client.PoolStats().IdleConns == 0 {
-		return nil
-	}
-	options := client.Options()
-	if options.ReadTimeout < 0 || options.WriteTimeout < 0 { // The connections may not support deadlines.
-		return nil
-	}
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		ctx, cancel := context.WithTimeout(ctx, timeout) // Somebody else may take the idle connection.
-		defer cancel()
-		return withTimeout(client, timeout)(ctx, cmd)
-	}
-}

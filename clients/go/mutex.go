@@ -43,7 +43,7 @@ func (m *Mutex) TryLock(ctx context.Context) (context.Context, error) { return m
 // is not locked, Token returns 0.
 func (m *Mutex) Token() int64 {
 	if hold := m.hold.Load(); hold != nil {
-		return hold.token
+		return hold.grant.number
 	}
 	return 0
 }

@@ -23,7 +23,10 @@ type Client struct {
 	redis    redis.UniversalClient
 	notices  *notices
 	links    *links
+	starter  *starter
 	defaults []Option
+
+	acquiring, releasing shortcut
 
 	open  context.Context // ends when Close begins
 	close context.CancelFunc
@@ -35,7 +38,8 @@ type Client struct {
 
 // New returns a [Client] that requests its locks through r. The default options apply to all locks of the Client.
 func New(r redis.UniversalClient, defaults ...Option) *Client {
-	c := &Client{redis: r, notices: newNotices(r), defaults: defaults}
+	c := &Client{redis: r, notices: newNotices(r), starter: newStarter(), defaults: defaults}
+	c.acquiring.timeout, c.releasing.timeout = patience, releaseTimeout
 	c.links = newLinks(r, c.notices)
 	c.open, c.close = context.WithCancel(context.Background())
 	return c

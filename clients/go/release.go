@@ -28,16 +28,16 @@ func (h *hold) end() error {
 	}
 	h.cancel(nil)
 	var answer reply
-	reusable, early := false, at < h.granted.add(h.atLeast)
+	reusable, early := false, at < h.grant.answered.add(h.atLeast)
 	switch {
 	case h.forfeit && (early || h.cooldown > 0): // LOCK.RELEASE would end the time of WithAtLeast, or the cooldown.
 	case early:
 		answer = h.keepForRest(limit)
 	case h.nested && !h.pending && !h.forfeit: // The unit of work may need the keys again, which CANCEL would prevent.
-		answer = h.release(limit, "TOKEN", h.token)
+		answer = h.release(limit, "TOKEN", h.grant.number)
 		reusable = answer.number == 1
 	default:
-		answer = h.release(limit, "TOKEN", h.token, "CANCEL", refuse.Milliseconds())
+		answer = h.release(limit, "TOKEN", h.grant.number, "CANCEL", refuse.Milliseconds())
 	}
 	h.close(reusable)
 	if answer.asked != 0 && saysLost(answer) {
@@ -54,8 +54,8 @@ func (h *hold) keepForRest(limit time.Duration) reply {
 	return within(limit, func() reply {
 		h.extending.Wait() // An earlier LOCK.EXTEND that arrived later would make the lease longer again.
 		return h.insist(false, func() call {
-			rest := max(time.Duration(h.granted.add(h.atLeast)-now()), 0).Milliseconds() + 1
-			return call{name: "EXTEND", args: []any{h.unit.owner, rest, "TOKEN", h.token, "EXACT"}}
+			rest := max(time.Duration(h.grant.answered.add(h.atLeast)-now()), 0).Milliseconds() + 1
+			return call{name: "EXTEND", args: []any{h.unit.owner, rest, "TOKEN", h.grant.number, "EXACT"}}
 		})
 	})
 }
@@ -63,8 +63,10 @@ func (h *hold) keepForRest(limit time.Duration) reply {
 // release sends LOCK.RELEASE. If the server has not answered within the limit, it goes on in the background.
 func (r *request) release(limit time.Duration, options ...any) reply {
 	release, repeated := call{name: "RELEASE", args: append([]any{r.unit.owner}, options...), once: true}, false
-	if release.via = r.client.direct(limit); release.via != nil && limit == releaseTimeout {
-		answer := r.run(context.Background(), release, "")
+	if release.via = r.client.releasing.way(r.client); release.via != nil && limit == releaseTimeout {
+		ctx, cancel := context.WithTimeout(context.Background(), limit) // Somebody else may take the idle connection.
+		defer cancel()
+		answer := r.run(ctx, release, "")
 		if answer.err == nil || !isTemporary(answer.err) {
 			return answer
 		}

@@ -1,4 +1,4 @@
-// Worker is the program that the conformance scenarios with real processes start. See clients/conformance/README.md.
+// Worker is the program that the harness starts. clients/conformance/README.md has the protocol.
 package main
 
 import (
@@ -7,9 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -17,55 +21,156 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// arguments are words of the form NAME=VALUE.
+type arguments map[string]string
+
+func parse(words []string) arguments {
+	args := arguments{}
+	for _, word := range words {
+		name, value, _ := strings.Cut(word, "=")
+		args[name] = value
+	}
+	return args
+}
+
+func (a arguments) number(name string) int {
+	number, err := strconv.Atoi(a[name])
+	if err != nil {
+		log.Fatal(name, ": ", err)
+	}
+	return number
+}
+
+func (a arguments) time(name string) time.Duration {
+	return time.Duration(a.number(name)) * time.Millisecond
+}
+
+func (a arguments) options() (options []redislock.Option) {
+	for name, option := range map[string]func(time.Duration) redislock.Option{
+		"ttl": redislock.WithTTL, "wait": redislock.WithWait, "at_least": redislock.WithAtLeast,
+	} {
+		if a[name] != "" {
+			options = append(options, option(a.time(name)))
+		}
+	}
+	if a["shared"] != "" {
+		options = append(options, redislock.WithShared())
+	}
+	return options
+}
+
+func (a arguments) connect() redis.UniversalClient {
+	addresses := strings.Split("127.0.0.1:"+strings.ReplaceAll(a["ports"], ",", ",127.0.0.1:"), ",")
+	switch a["setup"] {
+	case "sentinel":
+		return redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "main", SentinelAddrs: addresses})
+	case "cluster":
+		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses})
+	}
+	return redis.NewClient(&redis.Options{Addr: addresses[0]})
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	args, options := arguments()
-	locks := redislock.New(redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + args["port"]}))
-	lines := readLines()
+	args := parse(os.Args[1:])
+	locks, forWork := redislock.New(args.connect()), make(chan []string, 100)
+	result, closed := make(chan struct{}), false
 	fmt.Println("ready")
-	<-lines
-
-	mutex := locks.Mutex(args["key"], options...)
-	ctx, err := mutex.Lock(ctx)
-	if err != nil {
-		fmt.Println("result", outcome(err))
-		return
-	}
-	defer func() { fmt.Println("result", outcome(mutex.Unlock())) }()
-	fmt.Println("held", mutex.Token())
-	for {
+	for lines := readLines(); ; {
 		select {
-		case <-ctx.Done():
-			fmt.Println("stopped")
+		case <-result:
+			for closed {
+				_, closed = <-lines
+			}
 			return
-		case line := <-lines:
-			key, ok := strings.CutPrefix(line, "lock ")
-			if !ok { // "done" or "exit"
+		case line, more := <-lines:
+			if !more {
 				return
 			}
-			fmt.Println("inner", outcome(locks.Do(ctx, key, func(context.Context, int64) error { return nil })))
+			switch words := strings.Fields(line); words[0] {
+			case "go":
+				go func() {
+					defer close(result)
+					report("result", locks.Do(ctx, args["key"], func(ctx context.Context, token int64) error {
+						return work(ctx, locks, args["key"], token, forWork)
+					}, args.options()...))
+				}()
+			case "crowd":
+				go crowd(ctx, locks, parse(words[1:]))
+			case "close":
+				closed = locks.Close() == nil
+				fmt.Println("closed")
+			default:
+				forWork <- words
+			}
 		}
 	}
 }
 
-func arguments() (args map[string]string, options []redislock.Option) {
-	times := map[string]func(time.Duration) redislock.Option{
-		"ttl": redislock.WithTTL, "wait": redislock.WithWait, "at_least": redislock.WithAtLeast,
-	}
-	args = map[string]string{}
-	for _, arg := range os.Args[1:] {
-		name, value, _ := strings.Cut(arg, "=")
-		args[name] = value
-		if option := times[name]; option != nil {
-			d, err := time.ParseDuration(value + "ms")
-			if err != nil {
-				log.Fatal(err)
+func work(ctx context.Context, locks *redislock.Client, key string, token int64, commands <-chan []string) error {
+	fmt.Println("held", token)
+	for {
+		select {
+		case <-ctx.Done():
+			fmt.Println("stopped")
+			return ctx.Err()
+		case words := <-commands:
+			switch words[0] {
+			case "lock":
+				options := parse([]string{words[len(words)-1] + "=1"}).options()
+				report("inner", locks.Do(ctx, words[1], func(context.Context, int64) error { return nil }, options...))
+			case "guard":
+				var write []any
+				for _, word := range words[1:] {
+					write = append(write, word)
+				}
+				report("guarded", locks.Guard(ctx, key, token, write...).Err())
+			default: // "done" or "exit"
+				return nil
 			}
-			options = append(options, option(d))
 		}
 	}
-	return args, options
+}
+
+func crowd(ctx context.Context, locks *redislock.Client, args arguments) {
+	counts := map[string]*atomic.Int64{"ok": {}, "taken": {}, "lost": {}, "cancelled": {}, "error": {}}
+	turn := func(key string) {
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if args["cancel"] != "" {
+			time.AfterFunc(rand.N(args.time("cancel")), cancel)
+		}
+		err := locks.Do(waiting, key, func(ctx context.Context, token int64) error {
+			if args["log"] == "" {
+				return nil
+			}
+			return locks.Guard(ctx, key, token, "RPUSH", args["log"], token).Err()
+		})
+		if errors.Is(err, context.Canceled) && !errors.Is(err, redislock.ErrLost) {
+			counts["cancelled"].Add(1)
+		} else if kind := kindOf(err); kind != "error" && counts[kind] != nil {
+			counts[kind].Add(1)
+		} else if counts["error"].Add(1) == 1 {
+			log.Print(err)
+		}
+	}
+	var callers sync.WaitGroup
+	for caller := range args.number("callers") {
+		callers.Add(1)
+		go func() {
+			defer callers.Done()
+			for range args.number("turns") {
+				turn(strings.ReplaceAll(args["key"], "#", strconv.Itoa(caller)))
+			}
+		}()
+	}
+	callers.Wait()
+	line := "crowd"
+	for _, kind := range []string{"ok", "taken", "lost", "cancelled", "error"} {
+		line += fmt.Sprintf(" %s=%d", kind, counts[kind].Load())
+	}
+	fmt.Println(line)
 }
 
 func readLines() <-chan string {
@@ -79,21 +184,30 @@ func readLines() <-chan string {
 	return lines
 }
 
-func outcome(err error) string {
-	kind := "error"
+func report(what string, err error) {
+	if err == nil {
+		fmt.Println(what, "ok")
+	} else {
+		fmt.Println(what, kindOf(err), strings.ReplaceAll(err.Error(), "\n", "; "))
+	}
+}
+
+func kindOf(err error) string {
 	switch {
 	case err == nil:
 		return "ok"
 	case errors.Is(err, redislock.ErrLost):
-		kind = "lost"
+		return "lost"
 	case errors.Is(err, redislock.ErrQuarantine):
-		kind = "quarantine"
+		return "quarantine"
 	case errors.Is(err, redislock.ErrDeadlock):
-		kind = "deadlock"
+		return "deadlock"
 	case errors.Is(err, redislock.ErrNested):
-		kind = "nested"
+		return "nested"
+	case errors.As(err, new(redis.Error)) && !redis.HasErrorPrefix(err, "WRONGTYPE"):
+		// A wait that ends after an error of the server is ErrTaken too.
 	case errors.Is(err, redislock.ErrTaken):
-		kind = "taken"
+		return "taken"
 	}
-	return kind + " " + err.Error()
+	return "error"
 }
