@@ -31,19 +31,6 @@ func (s *server) demoteBriefly(t *testing.T) {
 	check(t, s.Do(t.Context(), "REPLICAOF", "NO", "ONE").Err())
 }
 
-func TestAWaitOutlastsRefusedPickUps(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	check(t, s.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
-	done := inBackground(t.Context(), redislock.New(s.Client, longLease), "key")
-	s.awaitWaiters(t, "key", 1)
-	s.confirmGrants(t, "yes")
-	check(t, s.Do(t.Context(), "LOCK.RELEASE", "key", "other").Err())
-	s.awaitWithheld(t, 2) // The first reply was NOREPLICAS.
-	s.demoteBriefly(t)
-	check(t, <-done)
-}
-
 func TestATryThatADemotionEndsLeavesNoHold(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)

@@ -3,10 +3,14 @@ package redislock_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
 )
 
 // lock locks a mutex until the end of the test. The context has a deadline, so that a test fails instead of hanging.
@@ -64,4 +68,43 @@ func (s *server) lease(t *testing.T, key string) time.Duration {
 		t.Fatal("nobody holds ", key)
 	}
 	return time.Duration(holders[0].(map[any]any)["ttl-ms"].(int64)) * time.Millisecond
+}
+
+func (s *server) forbid(t *testing.T, command string) {
+	t.Helper()
+	check(t, s.Do(t.Context(), "ACL", "SETUSER", "default", "-"+command).Err())
+}
+
+// calls returns how often the server has run a command.
+func (s *server) calls(t *testing.T, command string) (count int) {
+	_, _ = fmt.Sscanf(s.InfoMap(t.Context(), "commandstats").Item("Commandstats", "cmdstat_"+command), "calls=%d", &count)
+	return count
+}
+
+// hook is a hook of go-redis. It calls before for each command, and connects to the address if there is one.
+type hook struct {
+	before  func(redis.Cmder)
+	address string
+}
+
+func (h hook) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if h.address != "" {
+			network, address = "tcp", h.address
+		}
+		return next(ctx, network, address)
+	}
+}
+
+func (hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (h hook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if h.before != nil && strings.HasPrefix(cmd.Name(), "lock.") {
+			h.before(cmd)
+		}
+		return next(context.WithoutCancel(ctx), cmd)
+	}
 }

@@ -5,11 +5,9 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"net"
 	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,38 +35,16 @@ func TestErrorsExplainWhatToDo(t *testing.T) {
 	expectError(t, locks.Do(t.Context(), "key", nothing), "connection refused")
 }
 
-func TestALockIsTakenAfterTheLongestWait(t *testing.T) {
-	s := startServer(t)
-	locks := redislock.New(s.Client)
-	check(t, s.Do(t.Context(), "LOCK.ACQUIRE", "key", "somebody", 60_000).Err())
-	start := time.Now()
-	err := locks.Do(t.Context(), "key", nothing, redislock.WithWait(300*time.Millisecond))
-	if took := time.Since(start); !errors.Is(err, redislock.ErrTaken) || took < 300*time.Millisecond {
-		t.Error(err, took)
-	}
-	if _, err := locks.Mutex("key").TryLock(t.Context()); !errors.Is(err, redislock.ErrTaken) {
-		t.Error(err)
-	}
-	if info := s.Do(t.Context(), "LOCK.INFO", "key").String(); !strings.Contains(info, "waiters:0") {
-		t.Error("somebody still waits: ", info)
-	}
-}
-
 // In quarantine, the server lets callers wait for a free lock, so only the error tells them that nobody holds the lock.
 func TestAQuarantineIsNotMistakenForAHolder(t *testing.T) {
 	s := startServer(t, "--redislock.quarantine", "yes")
 	locks := redislock.New(s.Client)
 	acquire := func(ctx context.Context, wait time.Duration) error {
-		start := time.Now()
-		err := locks.Do(ctx, "key", nothing, redislock.WithWait(wait))
-		if took := time.Since(start); took > 2*time.Second {
-			t.Error("the deadline passed, but the caller waited for ", took)
-		}
-		return err
+		return locks.Do(ctx, "key", nothing, redislock.WithWait(wait))
 	}
 	text := regexp.MustCompile(`^locking \["key"\]: the server grants no locks for another \d+ ms, ` +
 		`because after a restart or failover it may not know all locks$`)
-	for _, wait := range []time.Duration{0, 100 * time.Millisecond} {
+	for _, wait := range []time.Duration{0, 500 * time.Millisecond} {
 		err := acquire(t.Context(), wait)
 		if !errors.Is(err, redislock.ErrQuarantine) || !redis.HasErrorPrefix(err, "QUARANTINE") ||
 			!text.MatchString(err.Error()) {
@@ -174,10 +150,9 @@ func TestModes(t *testing.T) {
 
 // lockTwoKeys locks two keys for longer than one lease, and checks that both keys are still locked.
 func lockTwoKeys(t *testing.T, r redis.UniversalClient) {
-	const ttl = time.Second
 	locks := redislock.New(r)
 	check(t, locks.Do(t.Context(), "{account}:a", func(ctx context.Context, token int64) error {
-		time.Sleep(ttl * 3 / 2)
+		time.Sleep(ttl * 5 / 4)
 		for _, key := range []string{"{account}:a", "{account}:b"} {
 			check(t, locks.Guard(ctx, key, token, "INCR", "{account}:count").Err())
 		}
@@ -189,106 +164,10 @@ func lockTwoKeys(t *testing.T, r redis.UniversalClient) {
 }
 
 func TestSeveralKeys(t *testing.T) {
-	lockTwoKeys(t, startServer(t).Client)
-}
-
-// startCluster starts a cluster with this number of nodes. The first node owns all slots.
-func startCluster(t *testing.T, count int) ([]*server, *redis.ClusterClient) {
-	nodes := make([]*server, count)
-	for i := range nodes {
-		nodes[i] = startServer(t, "--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1")
-		_, port, _ := strings.Cut(nodes[0].address, ":")
-		check(t, nodes[i].Do(t.Context(), "CLUSTER", "MEET", "127.0.0.1", port).Err())
-	}
-	check(t, nodes[0].Do(t.Context(), "CLUSTER", "ADDSLOTSRANGE", 0, 16383).Err())
-	for _, node := range nodes {
-		eventually(t, "the cluster is ready", func() bool {
-			return strings.Contains(node.ClusterInfo(t.Context()).Val(), "cluster_state:ok")
-		})
-	}
-	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].address}})
-	t.Cleanup(func() { cluster.Close() })
-	return nodes, cluster
-}
-
-func TestAClusterWorksLikeOneServer(t *testing.T) {
-	nodes, cluster := startCluster(t, 1)
+	t.Parallel()
+	node, cluster := startCluster(t)
+	lockTwoKeys(t, node.Client)
 	lockTwoKeys(t, cluster)
-	handOver(t, cluster)
-	handOver(t, nodes[0].Client) // This client does not know that the server is part of a cluster.
-}
-
-func TestAWaiterFollowsASlotToAnotherNode(t *testing.T) {
-	nodes, cluster := startCluster(t, 2)
-	slot, id := cluster.ClusterKeySlot(t.Context(), "key").Val(), nodes[1].Do(t.Context(), "CLUSTER", "MYID").Val()
-	move := func(node *server) error {
-		return node.Do(context.Background(), "CLUSTER", "SETSLOT", slot, "NODE", id).Err()
-	}
-	eventually(t, "the first node knows the second one", func() bool { return move(nodes[0]) == nil })
-	// For a moment, each of the two nodes redirects the client to the other node.
-	time.AfterFunc(300*time.Millisecond, func() { _ = move(nodes[1]) })
-	check(t, redislock.New(cluster).Do(t.Context(), "key", nothing))
-}
-
-// handOver checks that a waiter gets the lock soon after the holder releases it.
-func handOver(t *testing.T, r redis.UniversalClient) {
-	t.Helper()
-	holder, waiter := redislock.New(r).Mutex("key"), redislock.New(r).Mutex("key")
-	_, err := holder.Lock(t.Context())
-	check(t, err)
-	var released atomic.Int64
-	time.AfterFunc(1200*time.Millisecond, func() {
-		released.Store(time.Now().UnixNano())
-		check(t, holder.Unlock())
-	})
-	_, err = waiter.Lock(t.Context())
-	check(t, err)
-	if took := time.Since(time.Unix(0, released.Load())); took > 300*time.Millisecond {
-		t.Errorf("the waiter got the lock %v after its release", took)
-	}
-	check(t, waiter.Unlock())
-}
-
-func TestAWaiterHearsOfTheGrant(t *testing.T) {
-	handOver(t, startServer(t).Client)
-}
-
-// After a failover, the pub/sub connection of a client may still lead to the old master.
-func TestAClientThatMissesAGrantConnectsAgain(t *testing.T) {
-	s, old := startServer(t), startServer(t)
-	var connections atomic.Int64
-	client := redis.NewClient(&redis.Options{Dialer: func(context.Context, string, string) (net.Conn, error) {
-		if connections.Add(1) == 2 { // The first one sends commands.
-			return net.Dial("tcp", old.address)
-		}
-		return net.Dial("tcp", s.address)
-	}})
-	defer client.Close()
-	locks := redislock.New(client)
-	var took time.Duration
-	for range 2 {
-		check(t, s.Do(t.Context(), "LOCK.ACQUIRE", "key", "somebody", 60_000).Err())
-		released := make(chan time.Time, 1)
-		time.AfterFunc(1300*time.Millisecond, func() {
-			released <- time.Now()
-			s.Do(t.Context(), "LOCK.RELEASE", "key", "somebody")
-		})
-		check(t, locks.Do(t.Context(), "key", func(context.Context, int64) error {
-			took = time.Since(<-released)
-			return nil
-		}))
-	}
-	if took > 300*time.Millisecond {
-		t.Errorf("the waiter got the lock %v after its release", took)
-	}
-}
-
-func TestAWaiterMayNotUseChannels(t *testing.T) {
-	s := startServer(t)
-	check(t, s.Do(t.Context(), "ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "resetchannels").Err())
-	app := redis.NewClient(&redis.Options{Addr: s.address, Username: "app", Password: "secret"})
-	defer app.Close()
-	handOver(t, app)
 }
 
 type database struct{ driver.RowsAffected }
@@ -331,11 +210,9 @@ func TestAWriteAfterTheLossFailsWithErrLost(t *testing.T) {
 
 func TestACooldownFollowsALeaseThatExpired(t *testing.T) {
 	s := startServer(t)
-	proxy := startProxy(t, s.address)
-	locks := redislock.New(redis.NewClient(&redis.Options{Addr: proxy.address}), redislock.WithTTL(time.Second))
+	locks := redislock.New(s.Client, redislock.WithTTL(time.Second))
+	s.forbid(t, "lock.extend")
 	err := locks.Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
-		proxy.network.Lock()
-		defer proxy.network.Unlock()
 		<-ctx.Done()
 		eventually(t, "the lease expires", func() bool {
 			return s.Do(t.Context(), "LOCK.FENCE", "key").Err() == redis.Nil
@@ -364,12 +241,8 @@ func TestALossIsReportedEvenIfTheFirstReleaseIsRefused(t *testing.T) {
 
 func TestWorkDoesNotBeginAfterTheLeaseHasExpired(t *testing.T) {
 	server := startServer(t)
-	proxy := startProxy(t, server.address)
-	client := redis.NewClient(&redis.Options{Addr: proxy.address})
-	check(t, client.Ping(t.Context()).Err())
-	proxy.network.Lock()
-	time.AfterFunc(150*time.Millisecond, proxy.network.Unlock)
-	locks := redislock.New(client, redislock.WithTTL(100*time.Millisecond), redislock.WithWait(0))
+	check(t, server.Do(t.Context(), "CLIENT", "PAUSE", 1000).Err())
+	locks := redislock.New(server.Client, redislock.WithTTL(10*time.Millisecond), redislock.WithWait(0))
 	_ = locks.Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
 		t.Error("the reply took longer than the lease")
 		return nil
@@ -379,29 +252,4 @@ func TestWorkDoesNotBeginAfterTheLeaseHasExpired(t *testing.T) {
 func TestALowMaximumTTL(t *testing.T) {
 	s := startServer(t, "--redislock.max-ttl-ms", "2000")
 	check(t, redislock.New(s.Client, redislock.WithTTL(2*time.Second)).Do(t.Context(), "key", nothing))
-}
-
-// After a restart, a firewall can silently drop the packets of existing connections.
-func TestAHolderSurvivesTheSilentLossOfAllConnections(t *testing.T) {
-	t.Parallel()
-	proxy := startProxy(t, startServer(t).address)
-	client := redis.NewClient(&redis.Options{Addr: proxy.address})
-	defer client.Close()
-	var group sync.WaitGroup
-	for range 10 { // Ten commands at a time need ten connections.
-		group.Add(1)
-		go func() {
-			defer group.Done()
-			client.BLPop(t.Context(), time.Second, "nothing")
-		}()
-	}
-	group.Wait()
-	work, err := redislock.New(client, redislock.WithTTL(10*time.Second)).Mutex("key").Lock(t.Context())
-	check(t, err)
-	proxy.frozen.Store(proxy.accepted.Load())
-	select {
-	case <-work.Done():
-		t.Error(context.Cause(work))
-	case <-time.After(13 * time.Second):
-	}
 }

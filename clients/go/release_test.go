@@ -50,48 +50,21 @@ func TestAtLeastIsSettledBeforeTheWork(t *testing.T) {
 	}
 }
 
-// slowExtend is a hook that delays each ordinary LOCK.EXTEND, and reports its start and its end.
-type slowExtend chan struct{}
-
-func (slowExtend) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (slowExtend) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (events slowExtend) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
+func TestALateExtendDoesNotUndoAtLeast(t *testing.T) {
+	s, events := startServer(t), make(chan struct{}, 100)
+	s.AddHook(hook{before: func(cmd redis.Cmder) {
 		if cmd.Name() == "lock.extend" && !slices.Contains(cmd.Args(), "EXACT") {
 			events <- struct{}{}
-			defer func() { events <- struct{}{} }()
 			time.Sleep(200 * time.Millisecond)
 		}
-		return next(context.WithoutCancel(ctx), cmd)
-	}
-}
-
-func TestALateExtendDoesNotUndoAtLeast(t *testing.T) {
-	s, events := startServer(t), make(slowExtend, 100)
-	s.AddHook(events)
+	}})
 	mutex := redislock.New(s.Client, longLease).Mutex("key", redislock.WithAtLeast(time.Minute))
 	lock(t, t.Context(), mutex)
 	eventually(t, "LOCK.EXTEND is on its way", func() bool { return len(events) > 0 })
 	check(t, mutex.Unlock())
-	eventually(t, "the lease stays short", func() bool { return len(events) > 1 && s.lease(t, "key") <= time.Minute })
-}
-
-func TestUnlockDoesNotWaitAfterTheDeadline(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	mutex := redislock.New(s.Client, redislock.WithTTL(time.Second)).Mutex("key")
-	work := lock(t, t.Context(), mutex)
-	s.kill()
-	<-work.Done()
-	start := time.Now()
-	expectKind(t, mutex.Unlock(), redislock.ErrLost)
-	if took := time.Since(start); took >= 500*time.Millisecond {
-		t.Error(took)
-	}
+	eventually(t, "the lease stays short", func() bool {
+		return s.calls(t, "lock.extend") > 1 && s.lease(t, "key") <= time.Minute
+	})
 }
 
 func TestAnOverwrittenLockIsLostAndThenTaken(t *testing.T) {

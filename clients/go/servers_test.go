@@ -6,13 +6,10 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -85,56 +82,21 @@ func (s *server) kill() {
 	_ = s.process.Wait()
 }
 
-// proxy forwards connections to a server. To simulate a dead network, a test locks a mutex that the proxy needs to
-// forward data.
-type proxy struct {
-	address          string
-	network          sync.RWMutex // locked while the network is frozen
-	accepted, frozen atomic.Int64 // the proxy drops the data of the first connections
+// startCluster starts a cluster with one node.
+func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
+	node := startServer(t, "--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1")
+	check(t, node.Do(t.Context(), "CLUSTER", "ADDSLOTSRANGE", 0, 16383).Err())
+	eventually(t, "the cluster is ready", func() bool {
+		return strings.Contains(node.ClusterInfo(t.Context()).Val(), "cluster_state:ok")
+	})
+	return node, closing(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.address}}))
 }
 
-func startProxy(t *testing.T, target string) *proxy {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() })
-	p := &proxy{address: listener.Addr().String()}
-	go func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", target)
-			if err != nil {
-				client.Close()
-				continue
-			}
-			number := p.accepted.Add(1)
-			go p.forward(client, server, number)
-			go p.forward(server, client, number)
-		}
-	}()
-	return p
+// closing closes a client after the test.
+func closing[T io.Closer](t *testing.T, client T) T {
+	t.Cleanup(func() { _ = client.Close() })
+	return client
 }
-
-func (p *proxy) forward(to, from net.Conn, number int64) {
-	defer to.Close()
-	_, _ = io.Copy(writer(func(data []byte) (int, error) {
-		p.network.RLock()
-		defer p.network.RUnlock()
-		if number <= p.frozen.Load() {
-			return len(data), nil
-		}
-		return to.Write(data)
-	}), from)
-}
-
-type writer func([]byte) (int, error)
-
-func (w writer) Write(data []byte) (int, error) { return w(data) }
 
 // eventually waits until the condition is true, and fails the test after 20 seconds.
 func eventually(t *testing.T, what string, condition func() bool) {

@@ -22,6 +22,7 @@ import (
 	pools "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis-lock/redis-lock/clients/go/redsync"
+	direct "github.com/redis-lock/redis-lock/clients/go/redsync/goredis"
 	"github.com/redis/go-redis/v9"
 )
 
@@ -39,11 +40,11 @@ type server struct {
 
 // startServer starts a server that loads redis-lock. The environment variables REDIS_SERVER and REDIS_LOCK_MODULE set
 // the paths of the server and the module.
-func startServer(t testing.TB) *server {
+func startServer(t testing.TB, args ...string) *server {
 	t.Helper()
 	module, err := filepath.Abs(cmp.Or(os.Getenv("REDIS_LOCK_MODULE"), "../../../target/release/libredis_lock.so"))
 	check(t, err)
-	return startProcess(t, "--loadmodule", module)
+	return startProcess(t, append([]string{"--loadmodule", module}, args...)...)
 }
 
 func startProcess(t testing.TB, args ...string) *server {
@@ -164,8 +165,43 @@ func TestOldAndNewProgramsExcludeEachOther(t *testing.T) {
 }
 
 func TestAMissingModuleIsNamed(t *testing.T) {
-	err := redsync.New(goredis.NewPool(startProcess(t).Client)).NewMutex("key").TryLock()
-	if err == nil || !strings.Contains(err.Error(), "this server has not loaded redis-lock") {
+	plain := startProcess(t).Client
+	for _, pool := range []pools.Pool{goredis.NewPool(plain), direct.NewPool(plain)} {
+		err := redsync.New(pool).NewMutex("key").TryLock()
+		if err == nil || !strings.Contains(err.Error(), "this server has not loaded redis-lock") {
+			t.Error(err)
+		}
+	}
+}
+
+func TestConfirmedGrants(t *testing.T) {
+	confirm := []string{"--redislock.confirm-grants", "yes", "--repl-diskless-sync-delay", "0"}
+	master := startServer(t, confirm...)
+	for range 2 {
+		startServer(t, append(confirm, "--replicaof", strings.Replace(master.address, ":", " ", 1))...)
+	}
+	rs := redsync.New(direct.NewPool(master.Client))
+	m := lock(t, rs.NewMutex("key", redsync.WithTries(200))) // waits for the replicas
+	for _, ask := range []func() (bool, error){m.Extend, m.Valid} {
+		if ok, err := ask(); !ok || err != nil {
+			t.Error(ok, err)
+		}
+	}
+	waiter, granted := rs.NewMutex("key", redsync.WithRetryDelay(time.Hour)), make(chan error)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	go func() { granted <- waiter.LockContext(ctx) }() // asks between two tries only if it knows its position
+	waitFor(t, master, "waiters:1")
+	unlock(t, m)
+	check(t, <-granted)
+	unlock(t, waiter)
+	if ok, err := m.Unlock(); ok || err != redsync.ErrLockAlreadyExpired {
+		t.Error(ok, err)
+	}
+	count(t, master, func(int) mutex { return rs.NewMutex("key") })
+
+	err := redsync.New(goredis.NewPool(master.Client)).NewMutex("key").TryLock()
+	if err == nil || !strings.Contains(err.Error(), "redsync/goredis") {
 		t.Error(err)
 	}
 }

@@ -90,24 +90,51 @@ func (m *Mutex) limit(ctx context.Context, command string) (context.Context, con
 	return context.WithTimeout(ctx, m.timeout())
 }
 
-// redsync's connection pools can run Lua scripts, but not the commands of a module, such as LOCK.ACQUIRE.
-var script = redis.NewScript(1, source, fmt.Sprintf("%x", sha1.Sum([]byte(source))))
+// Commander is a pool that can send the commands of a module. Other pools send them in a Lua script, which cannot wait
+// for a replica. The package [github.com/redis-lock/redis-lock/clients/go/redsync/goredis] has such a pool.
+type Commander interface {
+	// LockCommand sends a command whose second word is its key. It returns an int64, or nil for a nil reply.
+	LockCommand(ctx context.Context, words ...any) (any, error)
+}
 
-// The Lua script returns the reply of the lock command. For a waiter, the script returns the position in the wait queue
-// as a negative number.
-const source = `local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))
-if reply or ARGV[4] ~= 'QUEUE' then return reply end
-local info = redis.call('LOCK.INFO', KEYS[1], 'OWNER', ARGV[2])
+// position returns the position of the owner ARGV[2] in the wait queue, as a negative number.
+const position = `local info = redis.call('LOCK.INFO', KEYS[1], 'OWNER', ARGV[2])
 local waiter = info[#info][1]
 return waiter and -waiter[2]`
 
-func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
+var (
+	// commandScript returns the reply of a lock command, or the position of a waiter.
+	commandScript = newScript(`local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))
+if reply or ARGV[4] ~= 'QUEUE' then return reply end
+` + position)
+	// The lock may have been granted since the command. The first position makes the waiter ask again soon.
+	positionScript = newScript(position + " or -1")
+)
+
+func newScript(source string) *redis.Script {
+	return redis.NewScript(1, source, fmt.Sprintf("%x", sha1.Sum([]byte(source))))
+}
+
+// exchange returns what commandScript returns. The arguments are the key, the command, and the rest of its words.
+func exchange(ctx context.Context, pool redis.Pool, args []any) (any, error) {
+	script := commandScript
+	if commander, ok := pool.(Commander); ok {
+		reply, err := commander.LockCommand(ctx, append([]any{args[1], args[0]}, args[2:]...)...)
+		if reply != nil || err != nil || len(args) < 5 || args[4] != "QUEUE" {
+			return reply, err
+		}
+		script = positionScript
+	}
 	conn, err := pool.Get(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer conn.Close()
-	reply, err := conn.Eval(script, args...)
+	return conn.Eval(script, args...)
+}
+
+func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
+	reply, err := exchange(ctx, pool, args)
 	switch {
 	case err == nil:
 		number, _ := reply.(int64)
@@ -117,7 +144,10 @@ func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
 			return 1, nil
 		}
 		return 0, nil
-	case strings.Contains(err.Error(), "command called from script"): // Redis and Valkey begin the text differently.
+	case strings.Contains(err.Error(), "redislock.confirm-grants waits"):
+		return 0, fmt.Errorf("this server needs a pool of redis-lock's package redsync/goredis: %w", err)
+	case strings.HasPrefix(err.Error(), "ERR unknown command"),
+		strings.Contains(err.Error(), "command called from script"): // Redis and Valkey begin the text differently.
 		return 0, fmt.Errorf("this server has not loaded redis-lock: %w", err)
 	}
 	return 0, err

@@ -1,0 +1,199 @@
+package redislock_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
+)
+
+const ttl = 2 * time.Second
+
+// outlast holds a lock for longer than its lease, and calls begin when it has the lock.
+func outlast(t *testing.T, r redis.UniversalClient, begin func()) {
+	t.Helper()
+	check(t, closing(t, redislock.New(r)).Do(t.Context(), "key", func(context.Context, int64) error {
+		begin()
+		time.Sleep(ttl * 5 / 4)
+		return nil
+	}, redislock.WithTTL(ttl)))
+}
+
+// occupy takes the only connection of a client, so that the package must use its own ones.
+func occupy(t *testing.T, r redis.UniversalClient) func() {
+	return func() { go r.BLPop(t.Context(), time.Minute, "nothing") }
+}
+
+type stream struct{}
+
+func (stream) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
+	return auth.NewBasicCredentials("app", "secret"), func() error { return nil }, nil
+}
+
+// noDeadlines is a connection like that of an SSH tunnel.
+type noDeadlines struct{ net.Conn }
+
+func (noDeadlines) SetReadDeadline(time.Time) error  { return errors.ErrUnsupported }
+func (noDeadlines) SetWriteDeadline(time.Time) error { return errors.ErrUnsupported }
+
+// serveTLS lets the server listen for TLS too, with the certificate of httptest.
+func serveTLS(t *testing.T, s *server) (address string, config *tls.Config) {
+	web := httptest.NewTLSServer(nil)
+	web.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(web.TLS.Certificates[0].PrivateKey)
+	check(t, err)
+	file := filepath.Join(t.TempDir(), "tls.pem")
+	check(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})...), 0o600))
+	if len(s.ConfigGet(t.Context(), "tls-port").Val()) == 0 {
+		t.Skip("this server has no TLS")
+	}
+	address = web.Listener.Addr().String()
+	check(t, s.Do(t.Context(), "CONFIG", "SET", "tls-cert-file", file, "tls-key-file", file, "tls-auth-clients", "no",
+		"tls-port", strings.TrimPrefix(address, "127.0.0.1:")).Err())
+	config = &tls.Config{RootCAs: x509.NewCertPool()}
+	config.RootCAs.AddCert(web.Certificate())
+	return address, config
+}
+
+func TestExtensionsConnectAsTheClientDoesAndDoNotWaitForItsPool(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*testing.T, *server, *redis.Options){
+		"provider": func(_ *testing.T, _ *server, o *redis.Options) {
+			o.CredentialsProvider = func() (string, string) { return "app", "secret" }
+		},
+		"provider with context": func(_ *testing.T, _ *server, o *redis.Options) {
+			o.CredentialsProviderContext = func(context.Context) (string, string, error) { return "app", "secret", nil }
+		},
+		"streaming provider": func(_ *testing.T, _ *server, o *redis.Options) { o.StreamingCredentialsProvider = stream{} },
+		"OnConnect": func(_ *testing.T, _ *server, o *redis.Options) {
+			o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.AuthACL(ctx, "app", "secret").Err() }
+		},
+		"TLS, RESP2 and a database": func(t *testing.T, s *server, o *redis.Options) {
+			o.Addr, o.TLSConfig = serveTLS(t, s)
+			o.Username, o.Password, o.Protocol, o.DB = "app", "secret", 2, 3
+		},
+		"Dialer without deadlines": func(t *testing.T, s *server, o *redis.Options) {
+			o.Addr = filepath.Join(t.TempDir(), "no-socket")
+			o.Username, o.Password, o.ReadTimeout, o.WriteTimeout = "app", "secret", -2, -2
+			o.Dialer = func(context.Context, string, string) (net.Conn, error) {
+				conn, err := net.Dial("tcp", s.address)
+				return noDeadlines{conn}, err
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startServer(t)
+			check(t, s.Do(t.Context(), "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all").Err())
+			s.forbid(t, "lock.extend")
+			options := &redis.Options{Addr: s.address, PoolSize: 1}
+			change(t, s, options)
+			client := closing(t, redis.NewClient(options))
+			outlast(t, client, occupy(t, client))
+		})
+	}
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		node, _ := startCluster(t)
+		cluster := closing(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.address}, PoolSize: 1}))
+		outlast(t, cluster, occupy(t, cluster))
+	})
+}
+
+func TestHooksSeeEachCommandOnce(t *testing.T) {
+	t.Parallel()
+	node, cluster := startCluster(t)
+	for _, r := range []redis.UniversalClient{closing(t, redis.NewClient(&redis.Options{Addr: node.address})), cluster} {
+		r.AddHook(hook{before: func(cmd redis.Cmder) { cmd.Args()[1] = fmt.Sprint("app:", cmd.Args()[1]) }})
+		outlast(t, r, func() { node.lease(t, "app:key") })
+		eventually(t, "the lock is released", func() bool { return node.DBSize(t.Context()).Val() == 0 })
+	}
+}
+
+func TestAClientThatConnectsThroughAHookOrIsWrapped(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: filepath.Join(t.TempDir(), "no-socket")}))
+	client.AddHook(hook{address: s.address})
+	outlast(t, client, func() {})
+	outlast(t, struct{ *redis.Client }{s.Client}, func() {})
+}
+
+// muted is a connection whose packets a firewall drops from some time on.
+type muted struct {
+	net.Conn
+	number int64
+	upTo   *atomic.Int64
+}
+
+func (m muted) Write(data []byte) (int, error) {
+	if m.number <= m.upTo.Load() {
+		return len(data), nil
+	}
+	return m.Conn.Write(data)
+}
+
+func TestAHolderSurvivesTheSilentLossOfAllConnections(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	var count, upTo atomic.Int64
+	client := closing(t, redis.NewClient(&redis.Options{Dialer: func(context.Context, string, string) (net.Conn, error) {
+		conn, err := net.Dial("tcp", s.address)
+		return muted{conn, count.Add(1), &upTo}, err
+	}}))
+	outlast(t, client, func() {
+		eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+		upTo.Store(count.Load())
+	})
+}
+
+func TestClosingTheRedisClientEndsTheExtensions(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := redis.NewClient(&redis.Options{Addr: s.address})
+	work := lock(t, t.Context(), redislock.New(client, redislock.WithTTL(ttl)).Mutex("key"))
+	eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+	check(t, client.Close())
+	<-work.Done()
+	expectError(t, redislock.Cause(work), "client is closed")
+}
+
+// go-redis ignores the context while it reads, and this client would read for an hour.
+func TestAFrozenServerDoesNotKeepTheCaller(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	for _, holds := range []bool{false, true} {
+		locks := redislock.New(closing(t, redis.NewClient(&redis.Options{Addr: s.address, ReadTimeout: time.Hour})))
+		mutex := locks.Mutex("key")
+		for range 10 { // After prompt replies, the package sends in the caller's goroutine.
+			check(t, locks.Do(t.Context(), "key", nothing))
+		}
+		if holds {
+			lock(t, t.Context(), mutex)
+		}
+		check(t, s.process.Process.Signal(syscall.SIGSTOP))
+		if holds {
+			check(t, mutex.Unlock())
+		} else {
+			expectError(t, locks.Do(t.Context(), "key", nothing, redislock.WithWait(time.Second)), "does not answer")
+		}
+		check(t, s.process.Process.Signal(syscall.SIGCONT))
+		check(t, locks.Do(t.Context(), "key", nothing, redislock.WithWait(20*time.Second)))
+	}
+}

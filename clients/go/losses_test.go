@@ -1,0 +1,93 @@
+package redislock_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+	"weak"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+)
+
+func TestALossKeepsBothErrorsAndIsLogged(t *testing.T) {
+	t.Parallel()
+	s, failed := startServer(t), errors.New("the job has failed")
+	s.forbid(t, "lock.extend")
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	check(t, err)
+	logger := redislock.WithLogger(slog.New(slog.NewTextHandler(closing(t, file), nil)))
+	err = redislock.New(s.Client, logger).Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
+		<-ctx.Done()
+		return failed
+	}, redislock.WithTTL(ttl))
+	expectKind(t, err, redislock.ErrLost, failed)
+	expectError(t, err, "NOPERM")
+	log, err := os.ReadFile(file.Name())
+	check(t, err)
+	if !strings.Contains(string(log), `level=WARN msg="redislock: a lease could not be extended" keys=[key]`) {
+		t.Error(string(log))
+	}
+}
+
+func TestALossIsStillEqualToErrLost(t *testing.T) {
+	s := startServer(t)
+	locks := redislock.New(s.Client, longLease)
+	mutex := locks.Mutex("outer")
+	outer := lock(t, t.Context(), mutex)
+	inner := lock(t, outer, locks.Mutex("inner"))
+	expectLoss(t, s, inner, "outer")
+	fromDo := locks.Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
+		expectLoss(t, s, ctx, "key")
+		return context.Cause(ctx)
+	})
+	for _, err := range []error{context.Cause(outer), context.Cause(inner), mutex.Unlock(), fromDo} {
+		if err != redislock.ErrLost {
+			t.Error(err)
+		}
+	}
+	expectError(t, redislock.Cause(inner), "the lock was lost: the server no longer has it")
+}
+
+// This test is not parallel, because it looks at all goroutines. Earlier tests may have left some.
+func TestCloseEndsWaitsHoldsAndGoroutines(t *testing.T) {
+	s := startServer(t)
+	goroutines, locks := runtime.NumGoroutine(), redislock.New(s.Client, longLease)
+	mutex := locks.Mutex("key")
+	work := lock(t, t.Context(), mutex)
+	waits := inBackground(t.Context(), locks, "key")
+	eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+	check(t, locks.Close())
+	<-work.Done()
+	expectError(t, redislock.Cause(work), "the Client was closed")
+	expectKind(t, <-waits, redislock.ErrClosed)
+	expectKind(t, locks.Do(t.Context(), "other", nothing), redislock.ErrClosed)
+	s.lease(t, "key") // The work has not ended.
+	expectKind(t, mutex.Unlock(), redislock.ErrLost)
+	check(t, locks.Close())
+	eventually(t, "only the user's pool is left", func() bool {
+		return s.DBSize(t.Context()).Val() == 0 && runtime.NumGoroutine() <= goroutines &&
+			strings.Count(s.ClientList(t.Context()).Val(), "\n") == int(s.PoolStats().TotalConns)
+	})
+}
+
+func TestAReleasedLockKeepsNoMemory(t *testing.T) {
+	locks := closing(t, redislock.New(startServer(t).Client, longLease))
+	for _, work := range []time.Duration{0, 100 * time.Millisecond} {
+		logger := slog.New(slog.DiscardHandler) // Each part of a lock leads to its options.
+		kept := weak.Make(logger)
+		check(t, locks.Do(t.Context(), "key", func(context.Context, int64) error {
+			time.Sleep(work)
+			return nil
+		}, redislock.WithLogger(logger)))
+		eventually(t, "the memory is free", func() bool {
+			runtime.GC()
+			return kept.Value() == nil
+		})
+	}
+}
