@@ -36,7 +36,7 @@ func outlast(t *testing.T, r redis.UniversalClient, begin func()) {
 
 // occupy takes the only connection of a client, so that the package must use its own ones.
 func occupy(t *testing.T, r redis.UniversalClient) func() {
-	return func() { go r.BLPop(t.Context(), time.Minute, "nothing") }
+	return func() { go r.Do(t.Context(), "BLPOP", "nothing", 60) }
 }
 
 type stream struct{}
