@@ -1,7 +1,8 @@
 """Chooses the servers and setups of each scenario. scripts/conformance explains the variables."""
 
+import fcntl
 import os
-import zlib
+import random
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -28,10 +29,19 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     first, *others = os.environ["SERVERS"].split()
     more = [(program, setup) for program in others for setup in setups]
     if more and not os.environ.get("EVERYTHING"):
-        more = [more[zlib.crc32(f"{os.environ['ROTATION']} {metafunc.function.__name__}".encode()) % len(more)]]
+        choice = random.Random(f"{os.environ['ROTATION']} {metafunc.function.__name__}")
+        more = choice.sample(more, choice.randint(0, 1))
     places = [(first, setup) for setup in setups] + more
     names = [f"{setup}-{Path(program).name}" for program, setup in places]
     metafunc.parametrize("scene", places, ids=names, indirect=True)
+
+
+@pytest.fixture
+def turn() -> Iterator[None]:
+    """Scenarios that need a core for themselves take turns, also with those of other packages."""
+    with Path(__file__).open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 @pytest.fixture
