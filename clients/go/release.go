@@ -63,10 +63,9 @@ func (h *hold) keepForRest(limit time.Duration) reply {
 // release sends LOCK.RELEASE. If the server has not answered within the limit, it goes on in the background.
 func (r *request) release(limit time.Duration, options ...any) reply {
 	release, repeated := call{name: "RELEASE", args: append([]any{r.unit.owner}, options...), once: true}, false
-	if release.via = r.client.releasing.way(r.client); release.via != nil && limit == releaseTimeout {
-		ctx, cancel := context.WithTimeout(context.Background(), limit) // Somebody else may take the idle connection.
-		defer cancel()
-		answer := r.run(ctx, release, "")
+	if way := r.client.releasing.way(r.client); way != nil && limit == releaseTimeout {
+		release.via = way.send
+		answer := r.run(way.limit, release, "")
 		if answer.err == nil || !isTemporary(answer.err) {
 			return answer
 		}

@@ -84,8 +84,9 @@ func (r *request) send(ctx context.Context, use use, options ...any) reply {
 	if r.cooldown > 0 {
 		args = append(args, "COOLDOWN", r.cooldown.Milliseconds())
 	}
-	acquire := call{name: "ACQUIRE", args: append(args, options...), once: true, via: r.client.acquiring.way(r.client)}
-	if acquire.via != nil {
+	acquire := call{name: "ACQUIRE", args: append(args, options...), once: true}
+	if way := r.client.acquiring.way(r.client); way != nil {
+		acquire.via = way.send
 		if answer := r.note(r.runNotifying(ctx, acquire, use)); answer.err == nil || !doubtsMaster(answer.err) {
 			return answer
 		}

@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -18,11 +19,14 @@ type shortcut struct {
 type madeWay struct {
 	send redis.ProcessHook
 	made time.Time
+	// limit is for a command without a context. It ends the wait for a connection if somebody else has taken the idle
+	// one. The commands of a moment share it, because a timer for each of them could wake another thread.
+	limit context.Context
 }
 
-// way returns a function that sends a command through the user's client, and gives up after the timeout. It returns
+// way returns a way that sends a command through the user's client, and gives up after the timeout. It returns
 // nil if the shortcut cannot be used at present.
-func (s *shortcut) way(c *Client) redis.ProcessHook {
+func (s *shortcut) way(c *Client) *madeWay {
 	client, ok := c.redis.(*redis.Client)
 	if !ok || !c.prompt.Load() || client.PoolStats().IdleConns == 0 {
 		return nil
@@ -32,8 +36,10 @@ func (s *shortcut) way(c *Client) redis.ProcessHook {
 	}
 	last := s.last.Load()
 	if last == nil || time.Since(last.made) > brief { // The function has a copy of the hooks, and the user may add one.
-		last = &madeWay{withTimeout(client, s.timeout), time.Now()}
+		limit, cancel := context.WithCancel(context.Background())
+		time.AfterFunc(s.timeout, cancel)
+		last = &madeWay{withTimeout(client, s.timeout), time.Now(), limit}
 		s.last.Store(last)
 	}
-	return last.send
+	return last
 }
