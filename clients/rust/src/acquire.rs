@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 /// The minimum ttl. The safety margin for clock differences is at least 2 ms, which is too much for
 /// a very short lease.
-const MIN_TTL: Duration = Duration::from_millis(100);
+const MIN_TTL: Duration = Duration::from_millis(10);
 
 /// The code that runs while the lock is held: an async closure or function with a [`Hold`] as its
 /// parameter. This trait names the type of the future that the code returns.
@@ -29,7 +29,8 @@ impl Lock {
     ///
     /// If the lock is lost, `run` drops `work` at its next `await` and returns [`ErrorKind::Lost`].
     /// `run` also returns [`ErrorKind::Lost`] if the lock was lost before `run` could release it.
-    /// `work` must not block the thread.
+    /// But if `work` has returned an error, `run` returns that error, and logs the loss. `work` must
+    /// not block the thread.
     pub fn run<T, E, W>(&self, work: W) -> impl Future<Output = Result<T, E>> + use<T, E, W>
     where
         E: From<Error>,
@@ -47,21 +48,22 @@ impl Lock {
     /// of a server that grants no locks, such as [`ErrorKind::Quarantine`].
     ///
     /// Dropping the future cancels the wait. The client keeps waiting after a broken connection, a
-    /// server restart or a failover, but it may lose its position in the wait queue. Callers that
-    /// wait for the same lock through one [`Client`](crate::Client) share one position in the
-    /// server's wait queue, and take turns.
+    /// server restart or a failover, but it may lose its position in the wait queue.
     pub fn acquire(&self) -> impl Future<Output = Result<Guard, Error>> + use<> {
         let lock = self.clone();
         async move {
             lock.check()?;
             let (reply, acquired) = oneshot::channel();
             // A separate task releases the lock even if the caller drops the future of `acquire`.
-            match lock.client.nodes().cloned() {
-                Some(nodes) => _ = tokio::spawn(quorum::keep(lock, nodes, reply)),
-                None => _ = tokio::spawn(Keeper::new(lock).run(reply)),
+            let client = lock.client.clone();
+            match client.servers().is_quorum() {
+                true => client.spawn(quorum::keep(lock, reply)),
+                false => client.spawn(Keeper::new(lock).run(reply)),
             }
-            let stopped = || Error::new(ErrorKind::Unavailable, "the runtime has shut down");
-            acquired.await.unwrap_or_else(|_| Err(stopped()))
+            acquired.await.unwrap_or_else(|_| match client.is_closed() {
+                true => Err(Error::closed()),
+                false => Err(Error::new(ErrorKind::Unavailable, "the runtime has shut down")),
+            })
         }
     }
 
@@ -70,12 +72,22 @@ impl Lock {
         self.clone().wait(Duration::ZERO).acquire()
     }
 
+    /// Returns whether the enclosing holds leave no room for another holder of the key.
+    fn would_wait_for_itself(&self, key: &[u8]) -> bool {
+        let outer = || self.enclosing.iter().filter(|(held, _)| held == key).map(|(_, mode)| *mode);
+        outer().chain([self.mode]).any(|mode| match mode {
+            Mode::Exclusive => outer().count() > 0,
+            Mode::Shared => false,
+            Mode::Limit(limit) => outer().count() >= limit.into(),
+        })
+    }
+
     fn check(&self) -> Result<(), Error> {
         let invalid = |text: String| Err(Error::new(ErrorKind::InvalidInput, text));
         if self.ttl < MIN_TTL {
             let (ttl, number) = (self.ttl, self.ttl.as_millis());
             return invalid(format!(
-                "a ttl of {ttl:?} is below 100 ms; for {number} seconds, use \
+                "a ttl of {ttl:?} is below 10 ms; for {number} seconds, use \
                  Duration::from_secs({number})"
             ));
         }
@@ -85,7 +97,7 @@ impl Lock {
         if self.mode == Mode::Limit(0) {
             return invalid("the limit must be at least 1".to_owned());
         }
-        if let Some(key) = self.keys.iter().find(|key| self.enclosing.contains(key)) {
+        if let Some(key) = self.keys.iter().find(|key| self.would_wait_for_itself(key)) {
             let text = format!("this work already holds the lock {}", key.escape_ascii());
             return Err(Error::new(ErrorKind::Nested, text));
         }
@@ -99,7 +111,7 @@ impl Lock {
             && self.cooldown.is_zero()
             && !self.is_session
             && self.owner.is_none();
-        if self.client.nodes().is_some() && !(is_plain && self.keys.len() == 1) {
+        if self.client.servers().is_quorum() && !(is_plain && self.keys.len() == 1) {
             return invalid(
                 "a quorum has only exclusive locks on one key, and chooses the owners".to_owned(),
             );

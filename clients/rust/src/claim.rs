@@ -3,7 +3,7 @@
 //! A runtime that shuts down drops its tasks, so a background task cannot release the lock then.
 
 use crate::hold::Hold;
-use crate::lock::Lock;
+use crate::lock::{CANCEL_MS, Lock};
 use crate::owner::Owner;
 use crate::validity::Loss;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,15 +13,15 @@ use std::sync::{Arc, OnceLock};
 /// so it is dropped only when the work has ended too.
 #[derive(Debug)]
 pub(crate) struct Claim {
-    lock: Lock,
-    owner: Owner,
+    pub lock: Lock,
+    pub owner: Owner,
     pub hold: OnceLock<Hold>,
     is_open: AtomicBool,
 }
 
 impl Claim {
-    pub fn new(lock: &Lock, owner: &Owner) -> Arc<Self> {
-        let (lock, owner) = (lock.clone(), owner.clone());
+    pub fn new(lock: &Lock) -> Arc<Self> {
+        let (lock, owner) = (lock.clone(), lock.next_owner());
         Arc::new(Self { lock, owner, hold: OnceLock::new(), is_open: AtomicBool::new(false) })
     }
 
@@ -37,19 +37,20 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if !self.is_open() {
+        if !self.is_open() || self.lock.client.is_closed() {
             return;
         }
         let command = match self.hold.get() {
-            None => self.lock.cancel_command(&self.owner),
+            None => {
+                Some(self.lock.command("RELEASE", &self.owner).arg(("CANCEL", CANCEL_MS)).clone())
+            }
             Some(hold) => {
                 hold.validity().lose(Loss::Released);
-                if hold.validity().loss() != Some(Loss::Released) {
-                    return;
-                }
-                hold.last_command()
+                hold.last_command(false).filter(|_| hold.validity().loss() == Some(Loss::Released))
             }
         };
-        self.lock.client.servers().send_without_runtime(&self.lock.keys[0], &command);
+        if let Some(command) = command {
+            self.lock.client.servers().send_without_runtime(&self.lock.keys[0], &command);
+        }
     }
 }

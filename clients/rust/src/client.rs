@@ -2,19 +2,22 @@
 
 use crate::connection::server;
 use crate::error::{Error, ErrorKind};
-use crate::mutex::lock;
-use crate::node::Node;
+use crate::notices::Notices;
 use crate::servers::{Servers, Topology};
-use redis::IntoConnectionInfo;
-use std::collections::HashMap;
+use redis::{ConnectionInfo, IntoConnectionInfo};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long [`Client::close`] waits for the work of the held locks.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client for one server, a replicated master, a cluster, or a quorum of servers. Clones share
 /// their connections.
 ///
-/// All held locks share one connection per server. A lock that the program waits for, and a lock with
-/// [`session`](crate::Lock::session), has its own connection.
+/// All locks share a few connections per server. Only a lock with
+/// [`session`](crate::Lock::session) has its own connection, also while it waits.
 ///
 /// ```
 /// let locks = redis_lock_client::Client::open("redis://127.0.0.1/")?;
@@ -26,11 +29,17 @@ pub struct Client(Arc<Inner>);
 
 struct Inner {
     servers: Servers,
-    turns: Mutex<HashMap<Vec<Vec<u8>>, Turn>>,
+    notices: Notices,
+    /// Each background task has a receiver.
+    phase: watch::Sender<Phase>,
 }
 
-/// A mutex that allows only one caller at a time to request the same lock from the server.
-pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Open,
+    Closing,
+    Closed,
+}
 
 impl fmt::Debug for Client {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,7 +54,7 @@ impl Client {
     /// All constructors leave a string to the crate `redis`, which ignores `?db=2`. Pass a URL that
     /// can have parameters through [`parse_url`](crate::parse_url).
     pub fn open(address: impl IntoConnectionInfo) -> Result<Self, Error> {
-        Ok(Self::new(Topology::Single(server(address)?)))
+        Ok(Self::new(Topology::Single, vec![server(address)?]))
     }
 
     /// Creates a client for the master that the sentinels report. After a failover, the client
@@ -53,7 +62,7 @@ impl Client {
     /// ([`redis::sentinel::SentinelServerType::Master`]).
     #[cfg(feature = "sentinel")]
     pub fn sentinel(sentinels: redis::sentinel::SentinelClient) -> Self {
-        Self::new(Topology::Sentinel((sentinels, None).into()))
+        Self::new(Topology::Sentinel(Box::new(Some(sentinels).into())), Vec::new())
     }
 
     /// Creates a client for a cluster. Pass the addresses of several nodes, because the client
@@ -66,7 +75,7 @@ impl Client {
         let nodes = nodes.into_iter().map(server).collect::<Result<Vec<_>, _>>()?;
         match nodes.is_empty() {
             true => Err(Error::new(ErrorKind::InvalidInput, "a cluster has at least one node")),
-            false => Ok(Self::new(Topology::Cluster(nodes))),
+            false => Ok(Self::new(Topology::Cluster, nodes)),
         }
     }
 
@@ -80,10 +89,9 @@ impl Client {
     pub fn quorum<A: IntoConnectionInfo>(
         servers: impl IntoIterator<Item = A>,
     ) -> Result<Self, Error> {
-        let nodes = servers.into_iter().map(|address| Ok(Node::new(server(address)?)));
-        let nodes = nodes.collect::<Result<Arc<[_]>, Error>>()?;
+        let nodes = servers.into_iter().map(server).collect::<Result<Vec<_>, _>>()?;
         match nodes.len() {
-            1..=64 => Ok(Self::new(Topology::Quorum(nodes))),
+            1..=64 => Ok(Self::new(Topology::Quorum, nodes)),
             _ => Err(Error::new(ErrorKind::InvalidInput, "a quorum has from 1 to 64 servers")),
         }
     }
@@ -95,32 +103,59 @@ impl Client {
     /// its runtime, so release all locks before `main` ends.
     #[cfg(feature = "connection-manager")]
     pub fn from_manager(manager: redis::aio::ConnectionManager) -> Self {
-        Self::new(Topology::Manager(manager))
+        Self::new(Topology::Manager(manager), Vec::new())
     }
 
-    fn new(topology: Topology) -> Self {
-        Self(Arc::new(Inner { servers: Servers::new(topology), turns: Mutex::default() }))
+    fn new(topology: Topology, seeds: Vec<ConnectionInfo>) -> Self {
+        let (servers, phase) = (Servers::new(topology, seeds), watch::Sender::new(Phase::Open));
+        Self(Arc::new(Inner { servers, notices: Notices::default(), phase }))
+    }
+
+    /// Ends all waits with [`ErrorKind::Closed`], tells all holders that their locks are lost, and
+    /// closes the connections of this client and its clones.
+    ///
+    /// A lock is released if its work ends within half a second. Otherwise it stays until its lease
+    /// expires.
+    pub async fn close(&self) {
+        let inner = Arc::clone(&self.0);
+        // A task completes this even if the caller is a work that the loss of its lock stops.
+        let closed = tokio::spawn(async move {
+            for next in [Phase::Closing, Phase::Closed] {
+                inner.phase.send_modify(|phase| *phase = next.max(*phase));
+                let _ = tokio::time::timeout(CLOSE_TIMEOUT, inner.phase.closed()).await;
+            }
+            inner.notices.disconnect();
+            inner.servers.disconnect().await;
+        });
+        let _ = closed.await;
+    }
+
+    /// Waits until [`Client::close`] has been called.
+    pub(crate) async fn closing(&self) {
+        let _ = self.0.phase.subscribe().wait_for(|phase| *phase >= Phase::Closing).await;
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.0.phase.borrow() == Phase::Closed
+    }
+
+    /// Runs a task in the background until it ends, or until the client is closed.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut phase = self.0.phase.subscribe();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = task => {}
+                _ = phase.wait_for(|phase| *phase == Phase::Closed) => {}
+            }
+        });
     }
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.0.servers
     }
 
-    /// Returns the servers of a quorum.
-    pub(crate) fn nodes(&self) -> Option<&Arc<[Node]>> {
-        match &self.servers().topology {
-            Topology::Quorum(nodes) => Some(nodes),
-            _ => None,
-        }
-    }
-
-    /// Returns the mutex for these keys. Callers that wait for the same lock take turns, so that
-    /// only one of them needs a connection.
-    pub(crate) fn turn(&self, keys: &[Vec<u8>]) -> Turn {
-        let mut turns = lock(&self.0.turns);
-        if turns.len() > 1_000 {
-            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-        }
-        Arc::clone(turns.entry(keys.to_vec()).or_default())
+    pub(crate) fn notices(&self) -> &Notices {
+        &self.0.notices
     }
 }

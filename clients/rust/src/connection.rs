@@ -1,130 +1,104 @@
-//! A connection on which the server reports when another client changes a lock.
+//! A connection to one server.
 
-use crate::alarms::Alarms;
+use crate::clock::{BootTime, sleep_until};
 use crate::error::{Error, ErrorKind};
+use crate::mutex::lock;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{
-    AsyncConnectionConfig, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo,
-    ProtocolVersion, PushInfo, PushKind, RedisResult, Value,
+    AsyncConnectionConfig, Cmd, ConnectionInfo, IntoConnectionInfo, ProtocolVersion, PushInfo,
+    PushKind, Value,
 };
-use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The interval of TCP keepalive packets. If the server's machine crashes, a waiting client notices
-/// the crash within 20 seconds.
+/// The longest silence of a working connection. A confirmed grant can wait a second for a replica.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(1_500);
+/// The interval of TCP keepalive packets, which find a dead connection within 20 seconds.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// A connection to one server. Clones use the same socket.
-#[derive(Clone)]
 pub(crate) struct Connection {
-    pub server: ConnectionInfo,
-    /// Whether to send ASKING before each command. ASKING makes a cluster node accept a command for
-    /// a slot that the node is still importing.
-    pub asking: bool,
-    /// Whether all holds on the server use this connection, so that no command may block it.
-    pub is_shared: bool,
-    /// The tokio runtime whose task reads from the connection.
-    pub runtime: tokio::runtime::Id,
+    pub address: String,
     redis: MultiplexedConnection,
     is_broken: watch::Receiver<bool>,
+    is_retired: AtomicBool,
+    last_reply: Mutex<BootTime>,
 }
 
 impl Connection {
-    pub async fn open(server: &ConnectionInfo, alarms: Arc<Alarms>) -> Result<Self, Error> {
+    /// Connects. The function `receive` gets the messages of subscriptions.
+    pub async fn open(
+        server: &ConnectionInfo,
+        receive: impl Fn(&[Value]) + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
         let (broken, is_broken) = watch::channel(false);
         let config = AsyncConnectionConfig::new().set_push_sender(move |push: PushInfo| {
             match push.kind {
-                PushKind::Invalidate => alarms.ring(&push.data),
-                PushKind::Disconnection => _ = broken.send(true),
+                PushKind::Message | PushKind::SMessage => receive(&push.data),
+                // A server ends a subscription when its slot moves. The crate `redis` takes that
+                // message for a reply, so later replies could reach the wrong command.
+                PushKind::Disconnection | PushKind::SUnsubscribe => _ = broken.send(true),
                 _ => {}
             }
             Ok::<_, ()>(())
         });
-        let opened = async {
-            let mut redis = connect(server, config).await?;
-            let mut tracking = redis::cmd("CLIENT");
-            tracking.arg("TRACKING").arg("ON");
-            // If the server rejects CLIENT TRACKING, a holder notices a lost lock only when it next
-            // extends the lease.
-            redis.send_packed_command(&tracking).await?;
-            Ok(redis)
+        let config =
+            config.set_connection_timeout(Some(CONNECT_TIMEOUT)).set_response_timeout(None);
+        let address = server.addr().to_string();
+        let failed = |error| Error::from_redis(&address, error);
+        let client = redis::Client::open(server.clone()).map_err(failed)?;
+        // This future is large, so it is stored on the heap.
+        let opened = Box::pin(client.get_multiplexed_async_connection_with_config(&config));
+        let (redis, last_reply) = (opened.await.map_err(failed)?, BootTime::now().into());
+        Ok(Self { address, redis, is_broken, is_retired: false.into(), last_reply })
+    }
+
+    /// Sends the command, and waits for the reply without a time limit. After ASKING, a cluster
+    /// node accepts a command for a slot that it is still importing.
+    pub async fn send(&self, command: &Cmd, is_asking: bool) -> Result<Value, Error> {
+        let mut redis = self.redis.clone();
+        let reply = if is_asking {
+            let both = redis::pipe().cmd("ASKING").add_command(command.clone()).to_owned();
+            let replies = redis.req_packed_commands(&both, 0, 2).await;
+            replies.map(|mut replies| replies.pop().unwrap_or(Value::Nil))
+        } else {
+            redis.send_packed_command(command).await
         };
-        match tokio::time::timeout(CONNECT_TIMEOUT, opened).await {
-            Ok(Ok(redis)) => {
-                let runtime = tokio::runtime::Handle::current().id();
-                Ok(Self {
-                    server: server.clone(),
-                    asking: false,
-                    is_shared: false,
-                    runtime,
-                    redis,
-                    is_broken,
-                })
-            }
-            Ok(Err(error)) => Err(Error::from_redis(server.addr().to_string(), error)),
-            Err(_) => Err(Error::no_reply(&server.addr().to_string(), CONNECT_TIMEOUT)),
+        match reply {
+            Ok(_) => *lock(&self.last_reply) = BootTime::now(),
+            Err(_) => _ = self.retire(),
         }
+        reply.and_then(Value::extract_error).map_err(|it| Error::from_redis(&self.address, it))
     }
 
-    /// Sends the command, and returns the reply.
-    pub async fn call<T: FromRedisValue>(
-        &mut self,
-        command: &Cmd,
-        timeout: Duration,
-    ) -> Result<T, Error> {
-        let name = self.server.addr().to_string();
-        reply_of(&name, timeout, self.send(command)).await
-    }
-
-    async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
-        let mut pipeline = redis::pipe();
-        if self.asking {
-            pipeline.cmd("ASKING");
+    /// Waits until no reply has arrived for `patience`. Replies to other commands count too, because
+    /// a long queue is no sign of a dead connection.
+    pub async fn silent(&self, patience: Duration) -> Error {
+        let mut end = BootTime::now() + patience;
+        while !end.is_over() {
+            sleep_until(end).await;
+            end = *lock(&self.last_reply) + patience;
         }
-        pipeline.add_command(command.clone());
-        let replies = self.redis.req_packed_commands(&pipeline, 0, pipeline.len()).await?;
-        let reply = replies.into_iter().nth(usize::from(self.asking));
-        reply.unwrap_or(Value::Nil).extract_error()
+        Error::no_reply(&self.address, patience)
     }
 
-    /// Waits until the connection breaks.
-    pub async fn broken(&mut self) {
-        let _ = self.is_broken.changed().await;
+    /// Waits until the connection breaks, or until the runtime that reads from it has ended.
+    pub async fn broken(&self) {
+        let _ = self.is_broken.clone().changed().await;
     }
 
-    pub fn is_open(&self) -> bool {
+    /// Keeps further commands away from this connection. Returns whether it was in use until now.
+    pub fn retire(&self) -> bool {
+        !self.is_retired.swap(true, Ordering::Relaxed)
+    }
+
+    pub fn is_usable(&self) -> bool {
         matches!(self.is_broken.has_changed(), Ok(false))
+            && !self.is_retired.load(Ordering::Relaxed)
     }
-
-    pub fn is_clone_of(&self, other: &Self) -> bool {
-        self.is_broken.same_channel(&other.is_broken)
-    }
-}
-
-/// Waits for the reply of the server with this name, and converts it.
-pub(crate) async fn reply_of<T: FromRedisValue>(
-    name: &str,
-    timeout: Duration,
-    reply: impl Future<Output = RedisResult<Value>>,
-) -> Result<T, Error> {
-    let reply = tokio::time::timeout(timeout, reply).await;
-    let reply = reply.map_err(|_| Error::no_reply(name, timeout))?;
-    let reply = reply.and_then(|value| Ok(T::from_redis_value(value)?));
-    reply.map_err(|error| Error::from_redis(name, error))
-}
-
-/// Opens a connection that waits for replies without a time limit.
-pub(crate) async fn connect(
-    server: &ConnectionInfo,
-    config: AsyncConnectionConfig,
-) -> RedisResult<MultiplexedConnection> {
-    let config = config.set_connection_timeout(Some(CONNECT_TIMEOUT)).set_response_timeout(None);
-    let client = redis::Client::open(server.clone())?;
-    client.get_multiplexed_async_connection_with_config(&config).await
 }
 
 /// Parses the address of a server, and adds the connection settings that this crate needs.

@@ -43,7 +43,7 @@ pub enum ErrorKind {
     /// The wait would cause a deadlock between several owners. To avoid the deadlock, release the
     /// other locks of this owner.
     Deadlock,
-    /// Too many clients are already waiting for locks (`redislock.max-waiters`).
+    /// Too many clients are already waiting for locks (`redislock.max-queued`).
     QueueFull,
     /// The server is in quarantine and grants no locks (`redislock.quarantine`). After a restart, a
     /// failover or a stall, the server may not know all locks. A client that waits for longer than
@@ -61,6 +61,8 @@ pub enum ErrorKind {
     /// The work of a lock has requested the same key again, so it would wait for itself. The outer
     /// lock is still held.
     Nested,
+    /// [`Client::close`](crate::Client::close) has been called.
+    Closed,
 }
 
 /// The codes of server errors after which a retry can succeed.
@@ -89,6 +91,24 @@ impl Error {
 
     pub(crate) fn no_server() -> Self {
         Self::new(ErrorKind::Unavailable, "no server replied in time")
+    }
+
+    pub(crate) fn closed() -> Self {
+        Self::new(ErrorKind::Closed, "the client is closed")
+    }
+
+    /// Adds the last error of LOCK.EXTEND to the error of a loss.
+    pub(crate) fn after(self, cause: Self) -> Self {
+        let message = format!("{}; the last error was: {cause}", self.message);
+        Self { message, source: cause.source, ..self }
+    }
+
+    /// Returns whether the server has refused the option NOTIFY. Version 0.1.0 of the module knows
+    /// it only together with QUEUE.
+    pub(crate) fn refuses_notify(&self) -> bool {
+        let starts = ["ERR syntax error: NOTIFY", "ERR syntax error: 'NOTIFY"];
+        starts.iter().any(|start| self.message.starts_with(start))
+            || self.code() == Some("NOPERM") && self.message.ends_with("the channel of NOTIFY")
     }
 
     /// Returns whether the key contains another value than a lock, such as the string of `SET NX`.
@@ -131,6 +151,11 @@ impl Error {
     /// Returns whether the server did not reply in time.
     pub(crate) fn is_late(&self) -> bool {
         self.kind == ErrorKind::Unavailable && self.source.is_none()
+    }
+
+    /// Returns whether the connection has broken.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.redis_error().is_some_and(RedisError::is_unrecoverable_error)
     }
 
     /// Returns the underlying error of the `redis` crate, if there is one.

@@ -2,7 +2,7 @@
 
 use crate::claim::Claim;
 use crate::error::{Error, ErrorKind};
-use crate::hold::{Hold, lost};
+use crate::hold::Hold;
 use crate::validity::Loss;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The longest time for which a release holds its caller up. It continues in the background.
-const MAX_RELEASE: Duration = Duration::from_millis(900);
+const MAX_RELEASE: Duration = Duration::from_millis(500);
 
 /// A lock that is held until this value is released or dropped.
 ///
@@ -32,6 +32,8 @@ pub struct Guard {
     _claim: Arc<Claim>,
 }
 
+/// The channel that sends the lock or an error to the caller.
+pub(crate) type Reply = oneshot::Sender<Result<Guard, Error>>;
 /// The channel that tells the caller of [`Guard::release`] whether the release succeeded.
 pub(crate) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
 
@@ -44,21 +46,29 @@ impl Guard {
     }
 
     /// Releases the lock. Returns [`ErrorKind::Lost`] if the lock was already lost. If the server
-    /// does not reply within a second, `release` returns [`ErrorKind::Unavailable`], and the lock
+    /// does not reply within half a second, `release` returns [`ErrorKind::Unavailable`], and the lock
     /// ends at the latest when its lease expires.
     pub async fn release(self) -> Result<(), Error> {
         let (reply, result) = oneshot::channel();
-        let stopped = || Error::new(ErrorKind::Unavailable, "the runtime has shut down");
-        self.release.send(reply).map_err(|_| stopped())?;
-        result.await.unwrap_or_else(|_| Err(stopped()))
+        let _ = self.release.send(reply);
+        result.await.unwrap_or_else(|_| match self.hold.validity().loss() {
+            Some(loss) if loss != Loss::Released => Err(self.hold.error(loss)),
+            _ => Err(Error::new(ErrorKind::Unavailable, "the runtime or the client has ended")),
+        })
     }
 
     /// Releases the lock after work with this result. Ignores most failures of the release, because
     /// the lock ends when its lease expires.
     pub(crate) async fn finish<T, E: From<Error>>(self, result: Result<T, E>) -> Result<T, E> {
-        let must_stay = self.hold.rest().is_some();
+        let (hold, must_stay) = (self.hold.clone(), self.hold.rest().is_some());
         match self.release().await {
-            Err(error) if error.kind() == ErrorKind::Lost => result.and(Err(error.into())),
+            Err(error) if error.kind() == ErrorKind::Lost => {
+                // The caller gets only the error of the work.
+                if result.is_err() {
+                    log::warn!("{}: {error}", hold.name());
+                }
+                result.and(Err(error.into()))
+            }
             Err(error) if must_stay && error.kind() == ErrorKind::Refused => {
                 result.and(Err(error.into()))
             }
@@ -67,18 +77,24 @@ impl Guard {
     }
 }
 
-/// Marks the hold as released, and gives `release` a limited time to end it on the server.
-pub(crate) async fn release_in_time(
+/// Marks the hold as released, and runs `release`. The caller gets a result within a limited time.
+pub(crate) async fn release_and_report(
     hold: &Hold,
+    caller: Option<ReleaseReply>,
     release: impl Future<Output = Result<(), Error>>,
-) -> Result<(), Error> {
-    let validity = hold.validity();
-    let loss = validity.loss();
+) {
+    let (validity, mut release) = (hold.validity(), std::pin::pin!(release));
     validity.lose(Loss::Released);
-    let released = tokio::time::timeout(MAX_RELEASE.min(validity.end().left()), release).await;
-    match loss {
-        Some(loss) => Err(lost(loss)),
-        None => released.unwrap_or_else(|_| Err(Error::no_server())),
+    let loss = validity.loss().filter(|loss| *loss != Loss::Released).map(|it| hold.error(it));
+    let result = tokio::time::timeout(MAX_RELEASE.min(validity.end().left()), &mut release).await;
+    let is_late = result.is_err();
+    let trouble = || hold.trouble().filter(|it| it.kind() == ErrorKind::Unavailable);
+    let result = result.unwrap_or_else(|_| Err(trouble().unwrap_or_else(Error::no_server)));
+    if let Some(caller) = caller {
+        let _ = caller.send(loss.map_or(result, Err));
+    }
+    if is_late {
+        let _ = release.await;
     }
 }
 

@@ -2,15 +2,16 @@
 
 use crate::clock::{BootTime, millis};
 use crate::error::{Error, ErrorKind};
-use crate::link::Link;
-use crate::lock::Lock;
+use crate::lock::{CANCEL_MS, Lock};
+use crate::mutex;
+use crate::node::Lane;
 use crate::owner::Owner;
 use crate::token::Token;
 use crate::validity::{Loss, Validity};
 use redis::{Arg, Cmd, FromRedisValue};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -34,39 +35,79 @@ struct State {
     owner: Owner,
     token: Token,
     validity: Validity,
+    /// The last error since the lease was extended.
+    trouble: Mutex<Option<Error>>,
 }
 
 impl Hold {
     pub(crate) fn new(lock: &Lock, owner: &Owner, token: Token, validity: Validity) -> Self {
         let (lock, owner) = (lock.clone(), owner.clone());
-        Self(Arc::new(State { lock, granted: BootTime::now(), owner, token, validity }))
+        let (granted, trouble) = (BootTime::now(), Mutex::default());
+        Self(Arc::new(State { lock, granted, owner, token, validity, trouble }))
     }
 
     /// Returns how much longer the lock must stay held after the work ([`Lock::at_least`]).
     pub(crate) fn rest(&self) -> Option<Duration> {
-        let is_lost = self.0.validity.loss().is_some_and(|loss| loss != Loss::Released);
-        Some((self.0.granted + self.0.lock.at_least).left()).filter(|it| !it.is_zero() && !is_lost)
+        Some((self.0.granted + self.0.lock.at_least).left()).filter(|it| !it.is_zero())
     }
 
-    /// Creates the command that follows the work.
-    pub(crate) fn last_command(&self) -> Cmd {
-        let State { lock, owner, token, .. } = &*self.0;
+    /// Creates the command that follows the work. With `cancels`, it also refuses late requests.
+    pub(crate) fn last_command(&self, cancels: bool) -> Option<Cmd> {
+        let State { lock, owner, token, validity, .. } = &*self.0;
+        let is_lost = validity.loss().is_some_and(|loss| loss != Loss::Released);
         let mut command = match self.rest() {
-            Some(rest) => {
-                lock.command("EXTEND", owner).arg(millis(rest) + 1).arg("EXACT").to_owned()
+            // The server may still have the lease that covers `at_least`, for example after a pause.
+            Some(_) if is_lost => return None,
+            // LOCK.RELEASE would end the cooldown.
+            None if is_lost && !lock.cooldown.is_zero() => return None,
+            Some(rest) => lock.command("EXTEND", owner).arg((millis(rest) + 1, "EXACT")).clone(),
+            None => {
+                lock.command("RELEASE", owner).arg(cancels.then_some(("CANCEL", CANCEL_MS))).clone()
             }
-            None => lock.command("RELEASE", owner),
         };
         // The servers of a quorum can have different tokens.
-        if lock.client.nodes().is_none() {
+        if !lock.client.servers().is_quorum() {
             command.arg("TOKEN").arg(token);
         }
-        command
+        Some(command)
+    }
+
+    /// Returns the first key, for the log.
+    pub(crate) fn name(&self) -> impl std::fmt::Display {
+        self.0.lock.keys[0].escape_ascii()
+    }
+
+    pub(crate) fn trouble(&self) -> Option<Error> {
+        mutex::lock(&self.0.trouble).clone()
+    }
+
+    pub(crate) fn set_trouble(&self, error: Option<Error>) {
+        *mutex::lock(&self.0.trouble) = error;
+    }
+
+    /// Remembers the error for a loss, and logs it unless it repeats the previous one.
+    pub(crate) fn note_failed_extension(&self, error: Error) {
+        if self.trouble().is_none_or(|it| (it.kind(), it.code()) != (error.kind(), error.code())) {
+            log::warn!("{}: the lease could not be extended: {error}", self.name());
+        }
+        self.set_trouble(Some(error));
+    }
+
+    pub(crate) fn error(&self, loss: Loss) -> Error {
+        let reason = match loss {
+            Loss::Expired => "the lease could not be extended in time",
+            Loss::Released => "it was released",
+            Loss::Ended => "it expired on the server, or somebody broke it",
+            Loss::Closed => "the client is closed",
+        };
+        let error = Error::new(ErrorKind::Lost, format!("the lock is lost: {reason}"));
+        self.trouble().into_iter().fold(error, Error::after)
     }
 
     /// Creates a further lock for the same unit of work. It has the owner of this hold, so a
     /// deadlock returns [`ErrorKind::Deadlock`] at once. A quorum finds no deadlocks. A key that
-    /// this hold or an enclosing one has locked returns [`ErrorKind::Nested`].
+    /// this hold or an enclosing one has locked returns [`ErrorKind::Nested`], unless all these
+    /// locks are shared or limited, and the limit leaves room. Such a lock gets an owner of its own.
     ///
     /// ```no_run
     /// # async fn example(locks: redis_lock_client::Client) -> Result<(), redis_lock_client::Error> {
@@ -83,8 +124,11 @@ impl Hold {
     pub fn locks<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Lock {
         let outer = &self.0.lock;
         let mut lock = outer.client.locks(keys);
-        lock.enclosing = [&outer.enclosing[..], &outer.keys].concat();
-        if outer.client.nodes().is_some() { lock } else { lock.owner(&self.0.owner) }
+        let keys = outer.keys.iter().map(|key| (key.clone(), outer.mode));
+        lock.enclosing = outer.enclosing.iter().cloned().chain(keys).collect();
+        lock.name.clone_from(&outer.name);
+        let is_held = lock.enclosing.iter().any(|(key, _)| lock.keys.contains(key));
+        if is_held || outer.client.servers().is_quorum() { lock } else { lock.owner(&self.0.owner) }
     }
 
     pub(crate) fn validity(&self) -> &Validity {
@@ -117,7 +161,7 @@ impl Hold {
     ///
     /// If the lease cannot be extended, `lost` returns before the lease expires on the server.
     pub async fn lost(&self) -> Error {
-        lost(self.0.validity.lost().await)
+        self.error(self.0.validity.lost().await)
     }
 
     /// Runs a command on the server that stores the lock, but only if this client still holds the
@@ -138,11 +182,15 @@ impl Hold {
             };
         }
         if let Some(loss) = self.0.validity.loss() {
-            return Err(lost(loss));
+            return Err(self.error(loss));
         }
-        let mut link = Link::new(&self.0.lock.client, &self.0.lock.keys[0]);
-        // The future of `Link::call` is large, so it is stored on the heap.
-        let call = Box::pin(link.call(&guard, Duration::MAX));
+        let servers = self.0.lock.client.servers();
+        if servers.is_quorum() {
+            let text = "a quorum has no server that could run this command";
+            return Err(Error::new(ErrorKind::InvalidInput, text));
+        }
+        // This future is large, so it is stored on the heap.
+        let call = Box::pin(servers.call(self.0.lock.route(Lane::Guards), &guard));
         // If the lock is lost, wait one more second for the reply, which tells whether the server
         // executed the command.
         let give_up = async {
@@ -159,7 +207,9 @@ impl Hold {
         if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
             self.0.validity.lose(Loss::Ended);
         }
-        result
+        let (reply, node) = result?;
+        let server = node.as_ref().map_or("connection manager", |node| &node.address);
+        T::from_redis_value(reply).map_err(|error| Error::from_redis(server, error.into()))
     }
 
     /// Checks the number of rows that a fenced `UPDATE` has changed. Returns [`ErrorKind::Lost`] if
@@ -197,19 +247,10 @@ impl Hold {
                 Poll::Pending => validity.loss(),
             };
             match loss {
-                Some(loss) => Poll::Ready(Err(lost(loss).into())),
+                Some(loss) => Poll::Ready(Err(self.error(loss).into())),
                 None => work.as_mut().poll(context),
             }
         })
         .await
     }
-}
-
-pub(crate) fn lost(loss: Loss) -> Error {
-    let reason = match loss {
-        Loss::Expired => "the lease could not be extended in time",
-        Loss::Released => "it was released",
-        Loss::Ended => "it expired on the server, or somebody broke it",
-    };
-    Error::new(ErrorKind::Lost, format!("the lock is lost: {reason}"))
 }

@@ -31,6 +31,7 @@
 //! measures leases with a clock that keeps running while the machine is suspended. If somebody
 //! breaks a lock, for example with DEL, the server notifies the holder at once. A holder on a quorum
 //! notices it when it extends the lease, which happens each time a third of the ttl has passed.
+//! Failed extensions are warnings of the crate [`log`].
 //!
 //! # Features
 //!
@@ -47,7 +48,7 @@
 #![forbid(unsafe_code)]
 
 mod acquire;
-mod alarms;
+mod answer;
 #[cfg(feature = "blocking")]
 mod blocking;
 mod claim;
@@ -59,13 +60,13 @@ mod error;
 mod guard;
 mod hold;
 mod keeper;
-mod link;
 mod lock;
 mod mutex;
 mod node;
+mod notices;
 mod owner;
-mod pool;
 mod quorum;
+mod roster;
 mod servers;
 mod token;
 mod url;

@@ -1,9 +1,14 @@
 //! A lock and its settings.
 
 use crate::client::Client;
+use crate::connection::PATIENCE;
+use crate::error::Error;
+use crate::node::Lane;
 use crate::owner::Owner;
+use crate::servers::Route;
 use redis::Cmd;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
 pub(crate) const CANCEL_MS: u64 = 10_000;
@@ -29,9 +34,9 @@ pub struct Lock {
     pub(crate) cooldown: Duration,
     pub(crate) is_session: bool,
     pub(crate) at_least: Duration,
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// The keys of the holds from which this lock was made.
-    pub(crate) enclosing: Vec<Vec<u8>>,
+    pub(crate) enclosing: Vec<(Vec<u8>, Mode)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +77,7 @@ impl Lock {
         }
     }
 
-    /// Sets the length of the lease: at least 100 ms, and 30 s by default. The client extends the
+    /// Sets the length of the lease: at least 10 ms, and 30 s by default. The client extends the
     /// lease for as long as it holds the lock. If the process crashes, the lock stays held until
     /// the lease expires.
     pub fn ttl(mut self, ttl: Duration) -> Self {
@@ -113,8 +118,8 @@ impl Lock {
         self
     }
 
-    /// Keeps the lock until `time` after the grant, even if the work ends earlier. A short job then
-    /// does not run again on a host whose timer is late. A `time` above the server's
+    /// Keeps the lock until `time` after the grant, even if the work ends or pauses. A short job
+    /// then does not run again on a host whose timer is late. A `time` above the server's
     /// `redislock.max-ttl-ms` returns [`Refused`](crate::ErrorKind::Refused).
     pub fn at_least(mut self, time: Duration) -> Self {
         self.at_least = time;
@@ -156,8 +161,18 @@ impl Lock {
         command
     }
 
-    /// Creates the command that ends a wait, even if the request has not arrived yet.
-    pub(crate) fn cancel_command(&self, owner: &Owner) -> Cmd {
-        self.command("RELEASE", owner).arg("CANCEL").arg(CANCEL_MS).to_owned()
+    pub(crate) fn route(&self, lane: Lane) -> Route<'_> {
+        // A holder needs the time to try another connection before its lease expires.
+        let patience = if lane == Lane::Holds { self.ttl / 8 } else { self.ttl };
+        let patience = patience.clamp(Duration::from_millis(50), PATIENCE);
+        Route { key: &self.keys[0], lane, session: None, patience }
+    }
+
+    /// Waits until the caller has stopped waiting for the lock, or the client is closed.
+    pub(crate) async fn abandoned<T>(&self, caller: &mut oneshot::Sender<T>) -> Error {
+        tokio::select! {
+            () = caller.closed() => Error::closed(),
+            () = self.client.closing() => Error::closed(),
+        }
     }
 }

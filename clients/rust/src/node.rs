@@ -1,52 +1,55 @@
-//! A server of a quorum, with one connection that all locks share.
+//! One server, and the connections to it that all locks share.
 
 use crate::clock::BootTime;
-use crate::connection::connect;
+use crate::connection::Connection;
+use crate::error::Error;
 use crate::mutex::lock;
-use redis::aio::MultiplexedConnection;
-use redis::{
-    AsyncConnectionConfig, Cmd, ConnectionAddr, ConnectionInfo, RedisError, RedisResult, Value,
-};
+use redis::{Cmd, ConnectionInfo, RedisResult};
 use std::collections::HashMap;
-use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::runtime;
-use tokio::sync::Mutex;
+use tokio::runtime::{self, Handle};
 
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
-/// After this time without a reply, the client tries to open a new connection to the server.
-const MAX_SILENCE: Duration = Duration::from_millis(300);
-/// The pause between two attempts to replace a silent connection.
-const PROBE_PAUSE: Duration = Duration::from_secs(1);
-/// The number of runtimes above which the client closes unused connections.
-const MAX_RUNTIMES: usize = 100;
+const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
+/// A lane opens a further connection when this many commands wait on each of its connections.
+const BACKLOG: usize = 8;
+const MAX_CONNECTIONS_OF_LANE: usize = 8;
+/// The number of lanes above which the unused ones are closed. Most of their runtimes have ended.
+const MAX_LANES: usize = 300;
 
-/// One server of a quorum, with one connection that all locks share.
-pub(crate) struct Node {
-    pub server: ConnectionInfo,
-    /// Each tokio runtime has its own connection, because an idle runtime reads no replies.
-    slots: std::sync::Mutex<HashMap<runtime::Id, Arc<Mutex<Slot>>>>,
-    has_connected: AtomicBool,
+/// A kind of commands that has its own connections, so that it never waits behind another kind.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Lane {
+    Requests,
+    /// Extensions and releases.
+    Holds,
+    Guards,
+    /// All commands of a quorum. They share one connection, because they must arrive in order.
+    Quorum,
 }
 
-#[derive(Default)]
-struct Slot {
-    open: Option<Arc<MultiplexedConnection>>,
-    /// The earliest time of the next connection attempt, and the error of the last attempt.
-    failure: Option<(BootTime, RedisError)>,
-    /// The earliest time of the next attempt to replace a silent connection.
-    next_probe: Option<BootTime>,
+/// The result of the latest attempt to open a connection, and when the attempt ended.
+pub(crate) type Line = tokio::sync::Mutex<Option<(BootTime, Result<Arc<Connection>, Error>)>>;
+/// Each tokio runtime has its own connections, because an idle runtime reads no replies.
+type Lanes = HashMap<(runtime::Id, Lane), [Arc<Line>; MAX_CONNECTIONS_OF_LANE]>;
+
+pub(crate) struct Node {
+    pub server: ConnectionInfo,
+    pub address: String,
+    /// Lets one caller at a time check whether the server accepts a new connection.
+    pub probe: tokio::sync::Mutex<()>,
+    lanes: Mutex<Lanes>,
+    has_connected: AtomicBool,
+    /// Until when `send_without_runtime` skips this server.
+    skipped_until: Mutex<Option<BootTime>>,
 }
 
 impl Node {
-    pub fn new(server: ConnectionInfo) -> Self {
-        Self { server, slots: Default::default(), has_connected: AtomicBool::default() }
-    }
-
-    pub fn address(&self) -> &ConnectionAddr {
-        self.server.addr()
+    pub fn new(server: ConnectionInfo) -> Arc<Self> {
+        let (address, probe) = (server.addr().to_string(), ().into());
+        let (lanes, has_connected, skipped_until) = Default::default();
+        Arc::new(Self { server, address, probe, lanes, has_connected, skipped_until })
     }
 
     /// Returns whether a connection has ever been opened.
@@ -54,83 +57,53 @@ impl Node {
         self.has_connected.load(Ordering::Relaxed)
     }
 
-    /// Returns the slot for the connection of the current runtime.
-    fn slot(&self) -> Arc<Mutex<Slot>> {
-        let mut slots = lock(&self.slots);
-        if slots.len() > MAX_RUNTIMES {
-            // Close the connections that no request uses. Most of their runtimes have ended.
-            slots.retain(|_, slot| Arc::strong_count(slot) > 1);
+    /// Chooses a line. Keep it until the reply arrives, because its references show its backlog.
+    pub fn line(&self, lane: Lane) -> Arc<Line> {
+        let mut lanes = lock(&self.lanes);
+        if lanes.len() > MAX_LANES {
+            lanes.retain(|_, lines| Arc::strong_count(&lines[0]) > 1);
         }
-        Arc::clone(slots.entry(runtime::Handle::current().id()).or_default())
+        let lines = lanes.entry((Handle::current().id(), lane)).or_default();
+        let shortest = lines.iter().min_by_key(|line| (Arc::strong_count(line) - 1) / BACKLOG);
+        Arc::clone(shortest.filter(|_| lane != Lane::Quorum).unwrap_or(&lines[0]))
     }
 
-    async fn connection(&self, slot: &Mutex<Slot>) -> RedisResult<Arc<MultiplexedConnection>> {
-        let mut slot = slot.lock().await;
-        if let Some(open) = &slot.open {
-            return Ok(Arc::clone(open));
-        }
-        if let Some((until, error)) = &slot.failure
-            && !until.is_over()
-        {
-            return Err(error.clone());
-        }
-        match connect(&self.server, AsyncConnectionConfig::new()).await {
-            Ok(open) => {
-                self.has_connected.store(true, Ordering::Relaxed);
-                Ok(Arc::clone(slot.open.insert(Arc::new(open))))
+    /// Returns the connection of a line, and opens it if necessary.
+    pub async fn connect(&self, line: &Line) -> Result<Arc<Connection>, Error> {
+        let mut latest = line.lock().await;
+        match &*latest {
+            Some((_, Ok(open))) if open.is_usable() && open.address == self.address => {
+                Ok(Arc::clone(open))
             }
-            Err(error) => {
-                slot.failure = Some((BootTime::now() + RECONNECT_PAUSE, error.clone()));
-                Err(error)
+            Some((ended, Err(error))) if !(*ended + RECONNECT_PAUSE).is_over() => {
+                Err(error.clone())
+            }
+            _ => {
+                let opened = Connection::open(&self.server, |_| {}).await.map(Arc::new);
+                self.has_connected.fetch_or(opened.is_ok(), Ordering::Relaxed);
+                latest.insert((BootTime::now(), opened)).1.clone()
             }
         }
     }
 
-    /// Sends a command, and waits for the reply without a time limit.
-    pub async fn call(&self, command: &Cmd) -> RedisResult<Value> {
-        let slot = self.slot();
-        let connection = self.connection(&slot).await?;
-        let mut redis = MultiplexedConnection::clone(&connection);
-        let reply = tokio::select! {
-            biased;
-            reply = redis.send_packed_command(command) => reply,
-            () = self.replaced(&slot, &connection) => {
-                Err(io::Error::from(io::ErrorKind::BrokenPipe).into())
-            }
+    /// Closes each connection as soon as no command waits on it.
+    pub fn disconnect(&self) {
+        lock(&self.lanes).clear();
+    }
+
+    /// Sends a command, and blocks the thread until the server replies. A silent server delays the
+    /// end of the program only once, however many locks it has.
+    pub fn send_without_runtime(&self, command: &Cmd) {
+        const TIMEOUT: Duration = Duration::from_millis(250);
+        let send = || -> RedisResult<()> {
+            let client = redis::Client::open(self.server.clone())?;
+            let mut connection = client.get_connection_with_timeout(TIMEOUT)?;
+            connection.set_read_timeout(Some(TIMEOUT))?;
+            command.exec(&mut connection)
         };
-        if reply.as_ref().is_err_and(RedisError::is_unrecoverable_error) {
-            // Remove only the broken connection, because another task may already have opened a new
-            // one.
-            let mut slot = slot.lock().await;
-            slot.open.take_if(|open| Arc::ptr_eq(open, &connection));
-        }
-        reply?.extract_error()
-    }
-
-    /// Waits until a silent connection has been replaced, for example because a firewall drops its
-    /// packets. A server that hangs accepts no new connection, so the client keeps the old one.
-    async fn replaced(&self, slot: &Mutex<Slot>, silent: &Arc<MultiplexedConnection>) {
-        loop {
-            tokio::time::sleep(MAX_SILENCE).await;
-            let is_current =
-                |slot: &Slot| slot.open.as_ref().is_some_and(|it| Arc::ptr_eq(it, silent));
-            {
-                let mut slot = slot.lock().await;
-                if !is_current(&slot) {
-                    return;
-                }
-                if slot.next_probe.is_some_and(|next| !next.is_over()) {
-                    continue;
-                }
-                slot.next_probe = Some(BootTime::now() + PROBE_PAUSE);
-            }
-            if let Ok(open) = connect(&self.server, AsyncConnectionConfig::new()).await {
-                let mut slot = slot.lock().await;
-                if is_current(&slot) {
-                    slot.open = Some(Arc::new(open));
-                }
-                return;
-            }
+        let is_skipped = lock(&self.skipped_until).is_some_and(|end| !end.is_over());
+        if !is_skipped && send().is_err_and(|error| error.code().is_none()) {
+            *lock(&self.skipped_until) = Some(BootTime::now() + Duration::from_secs(2));
         }
     }
 }

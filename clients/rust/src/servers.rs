@@ -1,250 +1,221 @@
-//! Finds the server that stores a key.
+//! Sends a command to the server that stores its key.
+//!
+//! In a cluster, the client learns the slots from redirections. The cluster client of the crate
+//! `redis` needs permission for CLUSTER SLOTS, and has no connection for a single `SESSION`.
 
 use crate::clock::BootTime;
-use crate::cluster::redirection;
-use crate::connection::Connection;
+use crate::cluster::{Slot, redirection, slot_of};
 use crate::error::{Error, ErrorKind};
 use crate::mutex::lock;
-use crate::node::Node;
-use crate::pool::Pool;
-use redis::{Cmd, ConnectionInfo, FromRedisValue, RedisResult};
+use crate::node::{Lane, Line, Node};
+use redis::{Cmd, ConnectionInfo, Value};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const MAX_REDIRECTIONS: usize = 5;
-/// The interval at which a waiting client checks whether the lock has moved to another server.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The servers of a client, and the connections to them.
-pub(crate) struct Servers {
-    pub topology: Topology,
-    pub pool: Pool,
-    /// A cache that maps each cluster slot to its server. With Sentinel, the cache contains only
-    /// the current master, under the key `None`.
-    known: Mutex<HashMap<Option<Slot>, ConnectionInfo>>,
-    /// The servers that `send_without_runtime` skips, and until when.
-    silent: Mutex<HashMap<String, BootTime>>,
-}
-
-#[cfg(feature = "cluster")]
-type Slot = redis::cluster_routing::Slot;
-#[cfg(not(feature = "cluster"))]
-type Slot = ();
+/// The shortest pause between two searches for a server.
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) enum Topology {
-    Single(ConnectionInfo),
+    Single,
+    /// The client of the sentinels, until it is closed.
     #[cfg(feature = "sentinel")]
-    Sentinel(tokio::sync::Mutex<(redis::sentinel::SentinelClient, Option<Answer>)>),
-    #[cfg(feature = "cluster")]
-    Cluster(Vec<ConnectionInfo>),
-    Quorum(Arc<[Node]>),
+    Sentinel(Box<tokio::sync::Mutex<Option<redis::sentinel::SentinelClient>>>),
+    #[cfg_attr(not(feature = "cluster"), allow(dead_code))]
+    Cluster,
+    Quorum,
     #[cfg(feature = "connection-manager")]
     Manager(redis::aio::ConnectionManager),
 }
 
-/// The latest answer of the sentinels, and when it arrived.
-#[cfg(feature = "sentinel")]
-type Answer = Box<(BootTime, Result<ConnectionInfo, Error>)>;
+type Found = Result<Arc<Node>, Error>;
+
+pub(crate) struct Servers {
+    pub topology: Topology,
+    /// The servers that the user has named.
+    pub seeds: Vec<Arc<Node>>,
+    /// These, and the servers that sentinels and redirections have named.
+    nodes: Mutex<Vec<Arc<Node>>>,
+    /// The master of each slot. `None` stands for all other slots, and all keys outside a cluster.
+    masters: Mutex<HashMap<Option<Slot>, Arc<Node>>>,
+    /// The result of the latest search, and when it ended.
+    search: tokio::sync::Mutex<Option<(BootTime, Found)>>,
+}
+
+/// How a command travels.
+#[derive(Clone, Copy)]
+pub(crate) struct Route<'a> {
+    pub key: &'a [u8],
+    pub lane: Lane,
+    /// The line of a `SESSION`, which replaces the lines of the lane.
+    pub session: Option<&'a Arc<Line>>,
+    /// The silence after which the connections are replaced. A request then fails. Other commands
+    /// wait on, because a late reply is still useful.
+    pub patience: Duration,
+}
 
 impl Servers {
-    pub fn new(topology: Topology) -> Self {
-        Self { topology, pool: Pool::default(), known: Mutex::default(), silent: Mutex::default() }
+    pub fn new(topology: Topology, seeds: Vec<ConnectionInfo>) -> Self {
+        let seeds: Vec<_> = seeds.into_iter().map(Node::new).collect();
+        let (nodes, masters, search) = (seeds.clone().into(), Mutex::default(), None.into());
+        Self { topology, seeds, nodes, masters, search }
     }
 
-    /// Returns whether every key is on the same server, even after a failover.
-    pub fn is_single(&self) -> bool {
-        matches!(self.topology, Topology::Single(_))
+    pub fn is_quorum(&self) -> bool {
+        matches!(self.topology, Topology::Quorum)
     }
 
-    /// Returns whether the client has only the connection of a manager. That connection must not
-    /// block, and its notifications do not reach this crate.
+    /// Returns whether the client has only the connection of a manager, which passes on no messages.
     pub fn is_managed(&self) -> bool {
-        match self.topology {
-            #[cfg(feature = "connection-manager")]
-            Topology::Manager(_) => true,
-            _ => false,
-        }
+        #[cfg(feature = "connection-manager")]
+        return matches!(self.topology, Topology::Manager(_));
+        #[cfg(not(feature = "connection-manager"))]
+        false
     }
 
     /// Returns whether the address of a server has ever worked.
     pub fn has_connected(&self) -> bool {
-        self.is_managed() || self.pool.has_connected()
+        self.is_managed() || lock(&self.nodes).iter().any(|node| node.has_connected())
     }
 
-    /// Sends a command to the known servers of a key, and blocks the thread until they reply. A
-    /// silent server delays the end of the program only once, however many locks it has.
-    pub fn send_without_runtime(&self, key: &[u8], command: &Cmd) {
-        const TIMEOUT: Duration = Duration::from_millis(250);
-        let send = |server: &ConnectionInfo| -> RedisResult<redis::Value> {
-            let client = redis::Client::open(server.clone())?;
-            let mut connection = client.get_connection_with_timeout(TIMEOUT)?;
-            connection.set_read_timeout(Some(TIMEOUT))?;
-            command.query(&mut connection)
-        };
-        let servers = match &self.topology {
-            Topology::Single(server) => vec![server.clone()],
-            Topology::Quorum(nodes) => nodes.iter().map(|node| node.server.clone()).collect(),
-            #[allow(unreachable_patterns, reason = "the other topologies are optional")]
-            _ => Vec::from_iter(lock(&self.known).get(&self.slot(key)).cloned()),
-        };
-        for server in servers {
-            let name = server.addr().to_string();
-            let is_silent = lock(&self.silent).get(&name).is_some_and(|end| !end.is_over());
-            if !is_silent && send(&server).is_err_and(|error| error.code().is_none()) {
-                lock(&self.silent).insert(name, BootTime::now() + CHECK_INTERVAL);
-            }
-        }
+    pub fn slot(&self, key: &[u8]) -> Option<Slot> {
+        matches!(self.topology, Topology::Cluster).then(|| slot_of(key))
     }
 
-    #[cfg_attr(not(feature = "cluster"), allow(unused_variables))]
-    fn slot(&self, key: &[u8]) -> Option<Slot> {
-        match &self.topology {
-            #[cfg(feature = "cluster")]
-            Topology::Cluster(_) => Some(Slot::for_key(key)),
-            _ => None,
-        }
-    }
-
-    /// Returns a connection to the server that stores a key.
-    pub async fn connect(&self, key: &[u8], is_shared: bool) -> Result<Connection, Error> {
-        let connected = match self.server_of(key).await {
-            Ok(server) => self.pool.get(&server, is_shared).await,
-            Err(error) => Err(error),
-        };
-        connected.inspect_err(|_| self.forget(key))
-    }
-
-    /// Returns the server that stores a key, from the cache if possible.
-    async fn server_of(&self, key: &[u8]) -> Result<ConnectionInfo, Error> {
-        if let Topology::Single(server) = &self.topology {
-            return Ok(server.clone());
-        }
-        let known = lock(&self.known).get(&self.slot(key)).cloned();
-        if let Some(server) = known {
-            return Ok(server);
-        }
-        let server = Box::pin(self.find(key, None)).await?;
-        lock(&self.known).insert(self.slot(key), server.clone());
-        Ok(server)
-    }
-
-    /// Removes the server of a key from the cache.
-    pub fn forget(&self, key: &[u8]) {
-        lock(&self.known).remove(&self.slot(key));
-    }
-
-    /// Waits until the key is on a server other than `from`. A master that hangs keeps its
-    /// connections open, so a waiting client must check regularly whether a failover has happened.
-    pub async fn moved(&self, key: &[u8], from: &ConnectionInfo) {
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.find(key, Some(from)).await.is_ok_and(|server| server.addr() != from.addr()) {
-                self.forget(key);
-                return;
-            }
-        }
-    }
-
-    /// Asks the sentinels or the cluster which server stores a key. Asks the node `known` first,
-    /// because another node may return a different host name for the same server.
-    #[cfg_attr(not(feature = "cluster"), allow(unused_variables))]
-    async fn find(
+    /// Returns the reply, and the server that sent it. Repeats the command only after a redirection.
+    pub async fn call(
         &self,
-        key: &[u8],
-        known: Option<&ConnectionInfo>,
-    ) -> Result<ConnectionInfo, Error> {
-        match &self.topology {
-            Topology::Single(server) => Ok(server.clone()),
-            #[cfg(feature = "sentinel")]
-            Topology::Sentinel(sentinels) => {
-                /// The time limit is long enough to ask a second sentinel if the first one is down.
-                const TIMEOUT: Duration = Duration::from_secs(3);
-                let asked = BootTime::now();
-                let (client, latest) = &mut *sentinels.lock().await;
-                // Reuse an answer that another task received while this task waited for the mutex.
-                if let Some(latest) = latest
-                    && latest.0 >= asked
-                {
-                    return latest.1.clone();
-                }
-                let answer = match tokio::time::timeout(TIMEOUT, client.async_get_client()).await {
-                    Ok(Ok(client)) => {
-                        crate::connection::server(client.get_connection_info().clone())
-                    }
-                    Ok(Err(error)) => Err(Error::from_redis("sentinels", error)),
-                    Err(_) => Err(Error::no_reply("sentinels", TIMEOUT)),
-                };
-                *latest = Some(Box::new((BootTime::now(), answer.clone())));
-                answer
-            }
-            #[cfg(feature = "cluster")]
-            Topology::Cluster(nodes) => {
-                let first = fastrand::usize(..nodes.len());
-                let mut result =
-                    Err(Error::new(ErrorKind::Unavailable, "no node of the cluster replied"));
-                for node in known.into_iter().chain(&nodes[first..]).chain(&nodes[..first]) {
-                    result = self.ask(node, key).await;
-                    if result.is_ok() {
-                        break;
-                    }
-                }
-                result
-            }
-            #[cfg(feature = "connection-manager")]
-            Topology::Manager(_) => unreachable!("a link sends all commands to the manager"),
-            Topology::Quorum(_) => {
-                let text = "a quorum has no server that could run this command";
-                Err(Error::new(ErrorKind::InvalidInput, text))
-            }
-        }
-    }
-
-    /// Asks a cluster node for a key, and returns the node that stores the key.
-    #[cfg(feature = "cluster")]
-    async fn ask(&self, node: &ConnectionInfo, key: &[u8]) -> Result<ConnectionInfo, Error> {
-        let mut connection = self.pool.lend(node).await?;
-        let fence = redis::cmd("LOCK.FENCE").arg(key).to_owned();
-        let timeout = Duration::from_secs(1);
-        match self.call::<redis::Value>(&mut connection, key, &fence, timeout).await {
-            Err(error) if error.kind() == ErrorKind::Unavailable => {
-                self.pool.close(connection);
-                Err(error)
-            }
-            // An error such as WRONGTYPE comes from the node that stores the key, because other
-            // nodes redirect the client.
-            _ => {
-                let server = connection.server.clone();
-                self.pool.give_back(connection);
-                Ok(server)
-            }
-        }
-    }
-
-    /// Sends the command, and returns the reply. If the
-    /// server redirects the client, replaces the connection and repeats the command, because a
-    /// server that redirects a command has not executed it.
-    pub async fn call<T: FromRedisValue>(
-        &self,
-        connection: &mut Connection,
-        key: &[u8],
+        route: Route<'_>,
         command: &Cmd,
-        timeout: Duration,
-    ) -> Result<T, Error> {
-        let mut redirections = 0;
+    ) -> Result<(Value, Option<Arc<Node>>), Error> {
+        #[cfg(feature = "connection-manager")]
+        if let Topology::Manager(manager) = &self.topology {
+            let reply = command.query_async(&mut manager.clone()).await;
+            return Ok((reply.map_err(|it| Error::from_redis("connection manager", it))?, None));
+        }
+        let slot = self.slot(route.key);
+        let mut node = match self.known(slot) {
+            Some(node) => node,
+            None => Box::pin(self.search()).await?,
+        };
+        let (mut redirections, mut is_asking) = (0, false);
         loop {
-            let reply = connection.call(command, timeout).await;
-            let next = reply.as_ref().err().and_then(|it| redirection(it, &connection.server));
-            let Some((server, is_asking)) = next.filter(|_| redirections < MAX_REDIRECTIONS) else {
-                return reply;
+            let error = match self.send(&node, route, command, is_asking).await {
+                Ok(reply) => return Ok((reply, Some(node))),
+                Err(error) => error,
             };
-            redirections += 1;
-            let next = self.pool.get(&server, connection.is_shared).await?;
-            self.pool.give_back(std::mem::replace(connection, next));
-            connection.asking = is_asking;
+            let next = redirection(&error, &node.server);
+            let Some((server, is_ask)) = next.filter(|_| redirections < MAX_REDIRECTIONS) else {
+                // An old master can give most temporary errors, such as NOREPLICAS.
+                if error.kind() == ErrorKind::Unavailable {
+                    self.forget(slot);
+                }
+                return Err(error);
+            };
+            (node, is_asking, redirections) = (self.node(server), is_ask, redirections + 1);
             if !is_asking {
-                lock(&self.known).insert(self.slot(key), server);
+                lock(&self.masters).insert(slot, Arc::clone(&node));
             }
         }
+    }
+
+    async fn send(
+        &self,
+        node: &Node,
+        route: Route<'_>,
+        command: &Cmd,
+        is_asking: bool,
+    ) -> Result<Value, Error> {
+        let line = route.session.map_or_else(|| node.line(route.lane), Arc::clone);
+        let connection = node.connect(&line).await?;
+        let mut reply = std::pin::pin!(connection.send(command, is_asking));
+        let silence = tokio::select! {
+            biased;
+            reply = &mut reply => return reply,
+            silence = connection.silent(route.patience) => silence,
+        };
+        // A firewall that has dropped this connection has probably dropped the others too.
+        if connection.retire() {
+            node.disconnect();
+        }
+        self.forget(self.slot(route.key));
+        if route.lane == Lane::Requests { Err(silence) } else { reply.await }
+    }
+
+    fn known(&self, slot: Option<Slot>) -> Option<Arc<Node>> {
+        if let Topology::Single = self.topology {
+            return self.seeds.first().cloned();
+        }
+        let masters = lock(&self.masters);
+        masters.get(&slot).or_else(|| masters.get(&None)).cloned()
+    }
+
+    fn forget(&self, slot: Option<Slot>) {
+        let mut masters = lock(&self.masters);
+        masters.remove(&slot);
+        masters.remove(&None);
+    }
+
+    fn node(&self, server: ConnectionInfo) -> Arc<Node> {
+        let mut nodes = lock(&self.nodes);
+        let known = nodes.iter().find(|node| node.server.addr() == server.addr()).cloned();
+        known.unwrap_or_else(|| {
+            let node = Node::new(server);
+            nodes.push(Arc::clone(&node));
+            node
+        })
+    }
+
+    /// Finds the master that the sentinels name, or any node of a cluster. Callers share one search.
+    async fn search(&self) -> Found {
+        let mut latest = self.search.lock().await;
+        let node = match latest.as_ref().filter(|(ended, _)| !(*ended + SEARCH_PAUSE).is_over()) {
+            Some((_, found)) => found.clone()?,
+            None => {
+                let found = self.find().await;
+                latest.insert((BootTime::now(), found)).1.clone()?
+            }
+        };
+        lock(&self.masters).insert(None, Arc::clone(&node));
+        Ok(node)
+    }
+
+    async fn find(&self) -> Found {
+        #[cfg(feature = "sentinel")]
+        if let Topology::Sentinel(sentinels) = &self.topology {
+            /// The time limit is long enough to ask a second sentinel if the first one is down.
+            const TIMEOUT: Duration = Duration::from_secs(3);
+            let mut sentinels = sentinels.lock().await;
+            let answer = sentinels.as_mut().ok_or_else(Error::closed)?.async_get_client();
+            let answer = tokio::time::timeout(TIMEOUT, answer).await;
+            let answer = answer.map_err(|_| Error::no_reply("sentinels", TIMEOUT))?;
+            let master = answer.map_err(|error| Error::from_redis("sentinels", error))?;
+            return Ok(self.node(crate::connection::server(master.get_connection_info().clone())?));
+        }
+        let (mut seeds, mut error) = (self.seeds.clone(), Error::no_server());
+        fastrand::shuffle(&mut seeds);
+        for node in seeds {
+            match node.connect(&node.line(Lane::Requests)).await {
+                Ok(_) => return Ok(node),
+                Err(failure) => error = failure,
+            }
+        }
+        Err(error)
+    }
+
+    /// Sends a command to the known servers of a key, and blocks the thread until they reply.
+    pub fn send_without_runtime(&self, key: &[u8], command: &Cmd) {
+        let master = self.known(self.slot(key));
+        let nodes = if self.is_quorum() { &self.seeds } else { master.as_slice() };
+        nodes.iter().for_each(|node| node.send_without_runtime(command));
+    }
+
+    pub async fn disconnect(&self) {
+        #[cfg(feature = "sentinel")]
+        if let Topology::Sentinel(sentinels) = &self.topology {
+            sentinels.lock().await.take();
+        }
+        lock(&self.nodes).iter().for_each(|node| node.disconnect());
     }
 }

@@ -13,6 +13,8 @@ pub(crate) enum Loss {
     Released,
     /// The hold has ended on the server, because the lease expired or somebody broke the lock.
     Ended,
+    /// The client has been closed.
+    Closed,
 }
 
 /// Returns the time at which the client must treat a lease as expired. The client counts the lease
@@ -23,7 +25,7 @@ pub(crate) fn valid_until(requested: BootTime, ttl: Duration) -> BootTime {
     requested + ttl.saturating_sub(drift(ttl))
 }
 
-pub(crate) fn drift(ttl: Duration) -> Duration {
+fn drift(ttl: Duration) -> Duration {
     ttl / 100 + Duration::from_millis(2)
 }
 

@@ -1,171 +1,136 @@
-//! Waits for a lock, and leaves the wait queue if the caller gives up.
+//! Waits for a lock in the server's queue.
 
-use super::{Keeper, MAX_TIMEOUT};
-use crate::client::Turn;
-use crate::clock::{BootTime, sleep_until};
+use super::Keeper;
+use crate::answer::Answer;
+use crate::claim::Claim;
+use crate::clock::{BootTime, millis, sleep_until};
 use crate::error::{Error, ErrorKind};
-use crate::hold::Hold;
-use crate::link::Link;
+use crate::guard::Reply;
+use crate::lock::Mode;
+use crate::node::Lane;
+use crate::notices::{POLL, Topic, missed};
+use crate::servers::Route;
 use crate::token::Token;
-use crate::validity::drift;
-use std::collections::BTreeSet;
+use crate::validity::valid_until;
+use redis::FromRedisValue;
+use std::sync::Arc;
 use std::time::Duration;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// How long a waiter keeps its position without a new request.
+const MAX_KEEP: Duration = Duration::from_secs(5);
+/// The longest pause between two requests, because messages can be lost.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// How long a request may outlast the wait. A confirmed grant can wait a second for a replica.
+const OVERTIME: Duration = Duration::from_millis(1_100);
+
+pub(super) struct Grant {
+    pub token: Token,
+    pub answer: Answer,
+}
 
 impl Keeper {
-    /// Waits for the lock. Returns the token, and the time at which the client requested the lease.
-    pub(super) async fn acquire(&mut self) -> Result<(Token, BootTime), Error> {
-        // A reused connection may be broken, so `try_acquire` retries until a timeout.
-        let mut is_try = self.lock.wait.is_some_and(|wait| wait.is_zero());
-        let wait = if is_try { Some(self.timeout()) } else { self.lock.wait };
-        let mut end = wait.map(|wait| BootTime::now() + wait);
-        let not_acquired = || Error::new(ErrorKind::NotAcquired, "others hold the lock");
-        if !is_try || self.lock.owner.is_some() {
-            for turn in self.find_turns() {
-                let turn = match before(end, turn.lock_owned()).await {
-                    None if self.lock.owner.is_none() => {
-                        // The lock may be free, because the other callers of this client may wait
-                        // for the end of a quarantine. Ask the server, but let only one caller at a
-                        // time open a connection for that.
-                        is_try = true;
-                        end = Some(BootTime::now() + self.timeout());
-                        before(end, self.lock.client.turn(&[]).lock_owned()).await
-                    }
-                    turn => turn,
-                };
-                self.turns.push(turn.ok_or_else(not_acquired)?);
-            }
+    /// Repeats the request until the lock is granted, the wait ends, or an error is final.
+    pub(super) async fn acquire(&mut self, caller: &mut Reply) -> Result<Grant, Error> {
+        let claim = Arc::clone(&self.claim);
+        let (lock, client, start) = (&claim.lock, &claim.lock.client, BootTime::now());
+        let end = start + lock.wait.unwrap_or(Duration::MAX);
+        // A reused connection may be broken, so even a caller that does not wait gets some tries.
+        let last_try =
+            if end == start { end + (lock.ttl / 6).clamp(POLL * 2, MAX_PAUSE) } else { end };
+        let taken = || Error::new(ErrorKind::NotAcquired, "others hold the lock");
+        tokio::select! {
+            biased;
+            error = lock.abandoned(caller) => return Err(error),
+            () = self.member.admitted() => {}
+            () = sleep_until(last_try) => return Err(taken()),
         }
-        let mut pause = FIRST_PAUSE;
-        // A waiter that polls stays in the queue after an answer.
-        let mut is_answered = is_try || !self.lock.client.servers().is_managed();
+        let (keep, mut trouble) = (lock.ttl.min(MAX_KEEP), None);
         loop {
-            let requested = BootTime::now();
-            let left = end.map(BootTime::left);
-            // If many servers hang, finding the right one can take much longer than `wait`.
-            let limit = end.map(|end| end + MAX_TIMEOUT.mul_f32(1.1));
-            let request = self.request(if is_try { None } else { Some(left) });
-            let reply = before(limit, request).await.unwrap_or_else(|| {
-                self.link.close();
-                Err(Error::no_server())
-            });
-            match reply.map_err(Error::of_acquire) {
-                // After a long wait, the client does not know when the lease started, so it extends
-                // the lease at once.
-                Ok(Some(token)) if BootTime::now() > requested + drift(self.lock.ttl) => {
-                    let requested = BootTime::now();
-                    if let Ok(true) = self.extend(token, self.lock.ttl / 2).await {
-                        return Ok((token, requested));
-                    }
-                    if is_over(end) {
-                        return Err(not_acquired());
-                    }
-                    // If the extension fails, request the lock again: an owner that still holds the
-                    // lock gets the same token.
+            // Only a request without QUEUE tells a quarantine from a held lock.
+            let (asked, is_last) = (BootTime::now(), end.is_over());
+            let answer = tokio::select! {
+                biased;
+                // An owner that is used again waits for the reply, so that it needs no CANCEL.
+                error = lock.abandoned(caller), if lock.owner.is_none() => return Err(error),
+                answer = self.request((!is_last).then_some(keep)) => answer,
+                () = sleep_until(last_try.clamp(asked, asked + MAX_KEEP * 2) + OVERTIME) => {
+                    Err(trouble.take().unwrap_or_else(Error::no_server))
                 }
-                Ok(Some(token)) => return Ok((token, requested)),
-                // After a cancelled wait, the server refuses requests of the same owner for up to
-                // ten seconds.
-                Ok(None) if self.lock.owner.is_some() && !is_try && !is_over(end) => {
-                    tokio::time::sleep(MAX_PAUSE).await;
-                }
-                // If an earlier request got no reply, it may still be in the server's wait queue.
-                Ok(None) => {
-                    self.claim.set_open(!is_answered);
-                    return Err(not_acquired());
-                }
-                Err(error) => {
-                    let is_refused = error.kind() != ErrorKind::Unavailable;
-                    // In quarantine, the server lets new owners wait, but refuses an owner whose
-                    // earlier hold may be lost.
-                    let can_wait = error.kind() == ErrorKind::Quarantine || error.is_foreign();
-                    let can_succeed = !is_refused || can_wait && !is_try;
-                    let has_connected = self.lock.client.servers().has_connected();
-                    self.claim.set_open(has_connected && !(is_refused && is_answered));
-                    if !can_succeed || is_over(end) || !has_connected {
-                        return Err(error);
-                    }
-                    is_answered &= is_refused;
-                    let until = BootTime::now() + pause.mul_f64(0.5 + fastrand::f64() / 2.0);
-                    sleep_until(end.map_or(until, |end| end.min(until))).await;
-                    pause = (pause * 2).min(MAX_PAUSE);
-                }
-            }
-        }
-    }
-
-    /// Returns the mutexes that allow one caller at a time to request this lock. Callers that set
-    /// different owners ([`crate::Lock::owner`]) use different mutexes, so that the server sees
-    /// every waiting owner and can detect deadlocks. An owner has one mutex for each key, because
-    /// two locks of the same owner can have a key in common. The keys are sorted, so that two
-    /// callers cannot deadlock.
-    fn find_turns(&self) -> Vec<Turn> {
-        let (client, keys) = (&self.lock.client, &self.lock.keys);
-        let Some(owner) = &self.lock.owner else { return vec![client.turn(keys)] };
-        let keys: BTreeSet<_> = keys.iter().collect();
-        keys.into_iter().map(|key| client.turn(&[key.clone(), owner.as_str().into()])).collect()
-    }
-
-    /// Releases the lock, or removes the owner from the wait queue. Uses the shared connection,
-    /// because a waiting LOCK.ACQUIRE may block its own. Repeats LOCK.RELEASE until the
-    /// server replies or the lease has expired.
-    pub(super) async fn cancel(&mut self) {
-        if self.lock.owner.is_none() {
-            self.turns.clear(); // The next caller uses another owner.
-        }
-        if !self.claim.is_open() {
-            return;
-        }
-        let end = BootTime::now() + self.lock.ttl;
-        let mut pause = FIRST_PAUSE;
-        loop {
-            let release = match self.claim.hold.get() {
-                Some(hold) if hold.rest().is_some() => hold.last_command(),
-                _ => self.lock.cancel_command(&self.owner),
             };
-            let mut link = Link::new(&self.lock.client, &self.lock.keys[0]);
-            link.share();
-            match link.call::<bool>(&release, self.timeout()).await {
-                // LOCK.RELEASE also unblocks a waiting LOCK.ACQUIRE, so the connection of
-                // LOCK.ACQUIRE can be reused.
-                Ok(_) => {
-                    // `CANCEL 1` lets the same owner request the lock again after 1 ms. An old
-                    // LOCK.ACQUIRE cannot arrive after `CANCEL 1`, because both commands use the
-                    // same connection.
-                    let must_stay = self.claim.hold.get().and_then(Hold::rest).is_some();
-                    if self.lock.owner.is_some() && self.link.is_open() && !must_stay {
-                        let end = self
-                            .lock
-                            .command("RELEASE", &self.owner)
-                            .arg("CANCEL")
-                            .arg(1)
-                            .to_owned();
-                        let _ = self.link.call::<bool>(&end, self.timeout()).await;
-                        tokio::time::sleep(Duration::from_millis(2)).await;
-                    }
-                    return;
+            let mut since = None;
+            trouble = match answer {
+                Ok((Some(token), answer)) if !valid_until(asked, lock.ttl).is_over() => {
+                    return Ok(Grant { token, answer });
                 }
-                Err(error) if error.kind() != ErrorKind::Unavailable || end.is_over() => break,
-                Err(_) => tokio::time::sleep(pause).await,
+                Ok((Some(_), _)) => {
+                    Some(Error::new(ErrorKind::Unavailable, "the grant took longer than the ttl"))
+                }
+                Ok((None, _)) if is_last => return Err(taken()),
+                Ok((None, answer)) => {
+                    since = answer.listen(client);
+                    None
+                }
+                Err(error) => Some(error.of_acquire()),
+            };
+            if let Some(error) =
+                trouble.take_if(|it| last_try.is_over() || !self.outlasts(it, is_last))
+            {
+                return Err(error);
             }
-            pause = (pause * 2).min(MAX_PAUSE);
+            let is_listening = since.as_ref().is_some_and(|since| since.borrow().is_some());
+            let next =
+                BootTime::now() + (keep / 3).min(if is_listening { MAX_PAUSE } else { POLL });
+            tokio::select! {
+                biased;
+                error = lock.abandoned(caller) => return Err(error),
+                () = self.member.woken() => {}
+                () = missed(&mut since, asked) => {}
+                () = sleep_until(next.min(last_try)) => {}
+            }
         }
-        self.link.close();
     }
-}
 
-/// Returns the output of the future, or `None` if the future has not completed at the time `end`.
-async fn before<T>(end: Option<BootTime>, future: impl Future<Output = T>) -> Option<T> {
-    let Some(end) = end else { return Some(future.await) };
-    tokio::select! {
-        biased;
-        output = future => Some(output),
-        () = sleep_until(end) => None,
+    /// Returns whether the wait goes on after this error.
+    fn outlasts(&self, error: &Error, is_last: bool) -> bool {
+        match error.kind() {
+            ErrorKind::Unavailable => self.claim.lock.client.servers().has_connected(),
+            ErrorKind::Quarantine | ErrorKind::NotAcquired => !is_last,
+            _ => false,
+        }
     }
-}
 
-fn is_over(end: Option<BootTime>) -> bool {
-    end.is_some_and(BootTime::is_over)
+    /// Sends LOCK.ACQUIRE, and notes what the server may know of the owner afterwards.
+    async fn request(&mut self, keep: Option<Duration>) -> Result<(Option<Token>, Answer), Error> {
+        let Claim { lock, owner, .. } = &*self.claim;
+        let mut acquire = lock.command("ACQUIRE", owner);
+        // If the server refuses a lease as long as `at_least`, the work does not begin.
+        acquire.arg(millis(lock.ttl.max(lock.at_least)));
+        match lock.mode {
+            Mode::Exclusive => {}
+            Mode::Shared => _ = acquire.arg("SHARED"),
+            Mode::Limit(limit) => _ = acquire.arg("LIMIT").arg(limit),
+        }
+        acquire.arg((!lock.cooldown.is_zero()).then(|| ("COOLDOWN", millis(lock.cooldown))));
+        acquire.arg(lock.is_session.then_some("SESSION"));
+        acquire.arg(keep.map(|keep| ("QUEUE", millis(keep))));
+        let servers = lock.client.servers();
+        let topic = keep.map_or(Topic::Losses, |_| Topic::Grants(servers.slot(&lock.keys[0])));
+        let route = Route { session: self.session.as_ref(), ..lock.route(Lane::Requests) };
+        // The caller can drop this future, so assume the worst until the reply arrives.
+        let (was_open, could_arrive) = (self.claim.is_open(), self.may_arrive);
+        self.claim.set_open(true);
+        self.may_arrive = true;
+        let answer = Answer::to(&acquire, topic, &lock.client, route).await;
+        let answer = answer.map(|it| (Token::from_redis_value_ref(&it.reply).ok(), it));
+        let is_known = match &answer {
+            Ok((token, _)) => token.is_some() || keep.is_some(),
+            Err(error) => error.kind() == ErrorKind::Unavailable && servers.has_connected(),
+        };
+        self.claim.set_open(was_open || is_known);
+        // A request on a broken connection rarely arrives late, and CANCEL delays a reused owner.
+        let is_unanswered =
+            |it: &Error| it.is_late() || it.code().is_none() && lock.owner.is_none();
+        self.may_arrive = could_arrive || answer.as_ref().is_err_and(is_unanswered);
+        answer
+    }
 }

@@ -2,26 +2,23 @@
 //! to send.
 
 mod protocol;
+mod requests;
 #[cfg(test)]
 mod tests;
 
 use crate::claim::Claim;
-use crate::clock::{BootTime, sleep_until};
+use crate::clock::{BootTime, millis, sleep_until};
 use crate::error::{Error, ErrorKind};
-use crate::guard::{Guard, release_in_time};
-use crate::hold::{Hold, lost};
-use crate::keeper::Reply as Caller;
-use crate::lock::{CANCEL_MS, Lock};
+use crate::guard::{Guard, Reply as Caller, release_and_report};
+use crate::hold::Hold;
+use crate::lock::Lock;
 use crate::node::Node;
-use crate::owner::Owner;
 use crate::token::Token;
 use crate::validity::{Loss, Validity};
 use protocol::{Attempt, Command, Event, Operation, Reply};
-use redis::{Cmd, FromRedisValue, RedisError, RedisResult, Value};
-use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use redis::{FromRedisValue, Value};
+use requests::{Request, call, finish, next_reply, release};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
 /// The maximum time to wait for the servers' replies to a request. With a ttl below 10 s, the
@@ -29,28 +26,23 @@ use std::time::{Duration, SystemTime};
 const MAX_TIMEOUT: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_millis(640);
-const FIRST_RELEASE_PAUSE: Duration = Duration::from_millis(200);
-const MAX_RELEASE_PAUSE: Duration = Duration::from_secs(3);
 /// The client adds a margin to the time in its proposed token, so that servers whose clocks are
 /// slightly ahead grant the same token.
 const CLOCK_MARGIN: Duration = Duration::from_millis(250);
 
 /// Tries to acquire the lock until an attempt succeeds or the wait times out. Once the lock is
 /// acquired, extends its lease until the caller releases the lock.
-pub(crate) async fn keep(lock: Lock, nodes: Arc<[Node]>, mut caller: Caller) {
+pub(crate) async fn keep(lock: Lock, mut caller: Caller) {
     let end = lock.wait.map(|wait| BootTime::now() + wait);
     // With a short ttl, an attempt can end before the first connection is open.
     let connect_end = BootTime::now() + MAX_TIMEOUT;
     let mut pause = FIRST_PAUSE;
     loop {
-        let mut run = Run::new(&lock, &nodes);
+        let mut run = Run::new(&lock);
         let acquired = tokio::select! {
             biased;
+            error = lock.abandoned(&mut caller) => Err(error),
             acquired = run.acquire() => acquired,
-            () = caller.closed() => {
-                run.release_later();
-                return;
-            }
         };
         let error = match acquired {
             Ok(token) => return run.hold(token, caller).await,
@@ -64,25 +56,22 @@ pub(crate) async fn keep(lock: Lock, nodes: Arc<[Node]>, mut caller: Caller) {
             error.kind(),
             ErrorKind::NotAcquired | ErrorKind::Unavailable | ErrorKind::Quarantine
         );
-        let has_connected = nodes.iter().any(|node| node.has_connected());
+        let has_connected = lock.client.servers().has_connected();
         if !can_succeed || !(has_connected || is_connecting) || end.is_some_and(|end| end <= next) {
             let _ = caller.send(Err(error));
             return;
         }
         tokio::select! {
-            () = caller.closed() => return,
+            error = lock.abandoned(&mut caller) => return drop(caller.send(Err(error))),
             () = sleep_until(next) => {}
         }
     }
 }
 
-type Request = Pin<Box<dyn Future<Output = RedisResult<Value>> + Send>>;
-
 /// One attempt to acquire the lock, with its own owner and its pending requests.
 struct Run<'lock> {
     lock: &'lock Lock,
-    nodes: &'lock Arc<[Node]>,
-    owner: Owner,
+    nodes: &'lock [Arc<Node>],
     claim: Arc<Claim>,
     attempt: Attempt,
     /// The latest request to each server, or `None` after the reply has arrived.
@@ -91,19 +80,18 @@ struct Run<'lock> {
 }
 
 impl<'lock> Run<'lock> {
-    fn new(lock: &'lock Lock, nodes: &'lock Arc<[Node]>) -> Self {
+    fn new(lock: &'lock Lock) -> Self {
+        let nodes = &lock.client.servers().seeds;
         #[expect(clippy::disallowed_methods, reason = "servers derive tokens from the wall clock")]
         let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let proposal = Token::at(time + CLOCK_MARGIN);
         let (attempt, commands) =
             Attempt::new(nodes.len(), (lock.ttl, timeout(lock)), proposal, BootTime::now());
-        let owner = lock.next_owner();
-        let claim = Claim::new(lock, &owner);
+        let claim = Claim::new(lock);
         claim.set_open(true);
         let mut run = Self {
             lock,
             nodes,
-            owner,
             claim,
             attempt,
             requests: nodes.iter().map(|_| None).collect(),
@@ -116,38 +104,35 @@ impl<'lock> Run<'lock> {
     /// Sends the request of a [`Command::Send`]. Ignores all other commands.
     fn send(&mut self, command: Command) {
         let Command::Send(index, operation) = command else { return };
-        // Each lease covers `at_least`, because the servers may refuse the command after the work.
-        let rest = self.claim.hold.get().map_or(Some(self.lock.at_least), Hold::rest);
-        let ttl_ms = self.lock.ttl.max(rest.unwrap_or_default()).as_millis() as u64;
-        let mut request = Cmd::new();
-        let mut begin = |name| _ = request.arg(name).arg(&self.lock.keys[0]).arg(&self.owner);
-        let nodes = Arc::clone(self.nodes);
+        let Claim { owner, hold, .. } = &*self.claim;
+        let (node, rest) = (Arc::clone(&self.nodes[index]), hold.get().map(Hold::rest));
         let is_pending = self.requests[index].is_some();
-        self.requests[index] = Some(match operation {
-            Operation::Release if self.claim.hold.get().and_then(Hold::rest).is_some() => {
-                let keep = self.claim.hold.get().expect("checked above").last_command();
-                Box::pin(async move { nodes[index].call(&keep).await })
+        self.requests[index] = match operation {
+            Operation::Release if rest.flatten().is_some() => {
+                let keep = hold.get().and_then(|hold| hold.last_command(false));
+                keep.map(|keep| -> Request { Box::pin(async move { call(&node, &keep).await }) })
             }
             Operation::Release => {
-                begin("LOCK.RELEASE");
-                Box::pin(async move { release(&nodes[index], request, is_pending).await })
+                Some(Box::pin(release(node, self.lock.command("RELEASE", owner), is_pending)))
             }
             Operation::Acquire(token) | Operation::Extend(token) => {
                 let is_new = matches!(operation, Operation::Acquire(_));
-                begin(if is_new { "LOCK.ACQUIRE" } else { "LOCK.EXTEND" });
-                request.arg(ttl_ms).arg("RAISE").arg(token);
-                Box::pin(async move {
-                    let reply = nodes[index].call(&request).await;
-                    // Repeat the request once, because a reused connection may be broken.
-                    match reply {
-                        Err(error) if error.is_unrecoverable_error() => {
-                            nodes[index].call(&request).await
+                let mut request =
+                    self.lock.command(if is_new { "ACQUIRE" } else { "EXTEND" }, owner);
+                // Each lease covers `at_least`, because the command after the work may be refused.
+                let rest = rest.map_or(self.lock.at_least, Option::unwrap_or_default);
+                request.arg(millis(self.lock.ttl.max(rest))).arg("RAISE").arg(token);
+                Some(Box::pin(async move {
+                    match call(&node, &request).await {
+                        // Repeat the request once, because a reused connection may be broken.
+                        Err(error) if error.is_late() || error.is_broken() => {
+                            call(&node, &request).await
                         }
                         reply => reply,
                     }
-                })
+                }))
             }
-        });
+        };
     }
 
     /// Waits until a server replies or the timer fires, and returns the commands to execute next.
@@ -156,13 +141,13 @@ impl<'lock> Run<'lock> {
         let event = tokio::select! {
             biased;
             (index, reply) = next_reply(&mut self.requests) => {
-                let reply = reply.and_then(|reply| Ok(Option::<Token>::from_redis_value(reply)?));
-                Event::Reply(index, match reply {
-                    Ok(Some(token)) => Reply::Held(token),
-                    Ok(None) => Reply::NotHeld,
+                Event::Reply(index, match reply.map(Token::from_redis_value) {
+                    Ok(token) => token.map_or(Reply::NotHeld, Reply::Held),
                     Err(error) => {
-                        let server = self.nodes[index].address().to_string();
-                        self.errors[index] = Some(Error::from_redis(server, error).of_acquire());
+                        if let Some(hold) = self.claim.hold.get() {
+                            hold.note_failed_extension(error.clone());
+                        }
+                        self.errors[index] = Some(error.of_acquire());
                         Reply::Unknown
                     }
                 })
@@ -203,7 +188,7 @@ impl<'lock> Run<'lock> {
         for (node, error) in self.nodes.iter().zip(&self.errors) {
             match error {
                 Some(error) => message += &format!("; {error}"),
-                None => message += &format!("; {}: no error or no reply", node.address()),
+                None => message += &format!("; {}: no error or no reply", node.address),
             }
         }
         Error::new(kind, message)
@@ -213,29 +198,36 @@ impl<'lock> Run<'lock> {
     /// servers.
     async fn hold(mut self, token: Token, caller: Caller) {
         let validity = Validity::until(self.attempt.valid_until());
-        let hold = Hold::new(self.lock, &self.owner, token, validity);
+        let hold = Hold::new(self.lock, &self.claim.owner, token, validity);
         let (guard, mut released) = Guard::new(hold.clone(), &self.claim);
         // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
         let _ = caller.send(Ok(guard));
+        let client = self.lock.client.clone();
         let caller = loop {
             let commands = tokio::select! {
                 biased;
                 caller = &mut released => break caller,
+                () = client.closing() => {
+                    hold.validity().lose(Loss::Closed);
+                    break released.await;
+                }
                 commands = self.step() => commands,
             };
             for command in commands {
                 match command {
-                    Command::Extended => hold.validity().extend(self.attempt.valid_until()),
+                    Command::Extended => {
+                        hold.validity().extend(self.attempt.valid_until());
+                        hold.set_trouble(None);
+                    }
                     Command::Lost(loss) => hold.validity().lose(loss),
                     command => self.send(command),
                 }
             }
         };
+        // The hold must know of its end first, because a lost lock needs another command.
+        hold.validity().lose(Loss::Released);
         self.release();
-        let result = release_in_time(&hold, self.released()).await;
-        if let Ok(caller) = caller {
-            let _ = caller.send(result);
-        }
+        release_and_report(&hold, caller.ok(), self.released(&hold)).await;
         finish(self.requests, self.lock.ttl, self.claim).await;
     }
 
@@ -247,32 +239,29 @@ impl<'lock> Run<'lock> {
 
     fn release_later(mut self) {
         self.release();
-        tokio::spawn(finish(self.requests, self.lock.ttl, self.claim));
+        self.lock.client.spawn(finish(self.requests, self.lock.ttl, self.claim));
     }
 
     /// Waits until a majority of the servers has released the lock. Returns [`ErrorKind::Lost`] if
     /// the hold had already ended on a majority of the servers.
-    async fn released(&mut self) -> Result<(), Error> {
+    async fn released(&mut self, hold: &Hold) -> Result<(), Error> {
         let (mut held, mut ended, mut refusal) = (0, 0, None);
         let end = BootTime::now() + timeout(self.lock);
         while self.requests.iter().any(Option::is_some) {
-            let (index, reply) = tokio::select! {
+            let (_, reply) = tokio::select! {
                 reply = next_reply(&mut self.requests) => reply,
                 () = sleep_until(end) => break,
             };
-            match reply.and_then(|reply| Ok(bool::from_redis_value(reply)?)) {
-                Ok(true) => held += 1,
-                Ok(false) => ended += 1,
-                Err(error) => {
-                    refusal =
-                        Some(Error::from_redis(self.nodes[index].address().to_string(), error))
-                }
+            match reply {
+                Ok(Value::Int(0)) => ended += 1,
+                Ok(_) => held += 1,
+                Err(error) => refusal = Some(error),
             }
             if 2 * held > self.nodes.len() {
                 return Ok(());
             }
             if 2 * ended > self.nodes.len() {
-                return Err(lost(Loss::Ended));
+                return Err(hold.error(Loss::Ended));
             }
         }
         Err(refusal.unwrap_or_else(|| {
@@ -282,52 +271,5 @@ impl<'lock> Run<'lock> {
 }
 
 fn timeout(lock: &Lock) -> Duration {
-    (lock.ttl / 10).min(MAX_TIMEOUT)
-}
-
-/// Waits for the remaining replies, because dropping a future can cancel a request that has not
-/// been sent yet. Stops waiting for replies after `ttl`, because all leases have expired by that
-/// time, unless they cover `at_least`.
-async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration, claim: Arc<Claim>) {
-    let all = async {
-        while requests.iter().any(Option::is_some) {
-            _ = next_reply(&mut requests).await;
-        }
-    };
-    let _ = tokio::time::timeout(ttl, all).await;
-    claim.set_open(false);
-}
-
-/// Repeats LOCK.RELEASE until the server executes the command or the caller drops the future. With
-/// the option `CANCEL`, the server refuses a delayed LOCK.ACQUIRE of the same owner. The first
-/// command contains this option only if an earlier request `is_pending`.
-async fn release(node: &Node, command: Cmd, is_pending: bool) -> RedisResult<Value> {
-    let is_temporary =
-        |error: &RedisError| Error::from_redis("", error.clone()).kind() == ErrorKind::Unavailable;
-    let mut pause = FIRST_RELEASE_PAUSE;
-    let cancel = command.clone().arg("CANCEL").arg(CANCEL_MS).to_owned();
-    let mut reply = node.call(if is_pending { &cancel } else { &command }).await;
-    while reply.as_ref().is_err_and(is_temporary) {
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_RELEASE_PAUSE);
-        // The server returns 0 if an earlier LOCK.RELEASE has already released the lock.
-        reply = node.call(&cancel).await.map(|_| Value::Int(1));
-    }
-    reply
-}
-
-/// Waits for the next reply, and returns it with the index of the server that sent it.
-async fn next_reply(requests: &mut [Option<Request>]) -> (usize, RedisResult<Value>) {
-    poll_fn(|context| {
-        for (index, slot) in requests.iter_mut().enumerate() {
-            if let Some(request) = slot
-                && let Poll::Ready(reply) = request.as_mut().poll(context)
-            {
-                *slot = None;
-                return Poll::Ready((index, reply));
-            }
-        }
-        Poll::Pending
-    })
-    .await
+    (lock.ttl / 10).clamp(Duration::from_millis(10), MAX_TIMEOUT)
 }

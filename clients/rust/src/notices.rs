@@ -1,0 +1,166 @@
+//! Listens for the messages of `NOTIFY`, on one connection for each master.
+
+use crate::clock::BootTime;
+use crate::cluster::{Slot, tag_of};
+use crate::connection::{Connection, PATIENCE};
+use crate::error::{Error, ErrorKind};
+use crate::mutex::lock;
+use crate::node::Node;
+use crate::owner::Owner;
+use crate::roster::Roster;
+use redis::{Cmd, ConnectionInfo, Value};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::runtime::{self, Handle};
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+
+/// The pause before a command is repeated, if no message will say when to repeat it.
+pub(crate) const POLL: Duration = Duration::from_millis(50);
+/// The interval at which a subscription is checked.
+const HEARTBEAT: Duration = Duration::from_secs(3);
+/// How long a refusal counts. An operator may change the permissions, or upgrade the module.
+const SUSPENSION: Duration = Duration::from_secs(60);
+
+/// What an owner wants to hear of. A server can refuse each of the two.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Topic {
+    /// `NOTIFY` with `QUEUE`. In a cluster, it needs a shard channel in the slot of the key.
+    Grants(Option<Slot>),
+    Losses,
+}
+
+impl Topic {
+    /// Returns the slot of a shard channel, or `None` for the client's normal channel.
+    pub fn slot(self) -> Option<Slot> {
+        if let Self::Grants(slot) = self { slot } else { None }
+    }
+}
+
+/// Since when a channel has been subscribed. The sender is dropped when the subscription ends.
+pub(crate) type Since = watch::Receiver<Option<BootTime>>;
+type Wish = (Topic, watch::Sender<Option<BootTime>>);
+type Subscription = (mpsc::UnboundedSender<Wish>, HashMap<Option<Slot>, Since>);
+
+#[derive(Default)]
+pub(crate) struct Notices {
+    pub channels: Arc<Channels>,
+    subscriptions: Mutex<HashMap<(String, runtime::Id), Subscription>>,
+}
+
+pub(crate) struct Channels {
+    pub roster: Arc<Roster>,
+    name: Owner,
+    /// Until when the server refuses grants, and losses.
+    refused_until: Mutex<[Option<BootTime>; 2]>,
+}
+
+impl Default for Channels {
+    fn default() -> Self {
+        Self { roster: Arc::default(), name: Owner::new("grants"), refused_until: Mutex::default() }
+    }
+}
+
+impl Channels {
+    /// Returns the channel of a topic, unless the server has lately refused the topic.
+    pub fn name(&self, topic: Topic) -> Option<String> {
+        let refused_until = lock(&self.refused_until)[usize::from(topic == Topic::Losses)];
+        refused_until.is_none_or(BootTime::is_over).then(|| match topic.slot() {
+            Some(slot) => format!("{{{}}}{}", tag_of(slot), self.name),
+            None => self.name.to_string(),
+        })
+    }
+
+    pub fn suspend(&self, topic: Topic) {
+        let until = BootTime::now() + SUSPENSION;
+        lock(&self.refused_until)[usize::from(topic == Topic::Losses)] = Some(until);
+    }
+}
+
+impl Notices {
+    /// Subscribes in the background, unless the server already has this subscription.
+    pub fn listen(&self, node: &Node, topic: Topic) -> Since {
+        let mut all = lock(&self.subscriptions);
+        all.retain(|_, (wishes, _)| !wishes.is_closed());
+        let entry = all.entry((node.address.clone(), Handle::current().id()));
+        let (wishes, known) = entry.or_insert_with(|| {
+            let (sender, wishes) = mpsc::unbounded_channel();
+            tokio::spawn(serve(node.server.clone(), Arc::clone(&self.channels), wishes));
+            (sender, HashMap::new())
+        });
+        let live = known.get(&topic.slot()).filter(|since| since.has_changed().is_ok()).cloned();
+        live.unwrap_or_else(|| {
+            let (sender, since) = watch::channel(None);
+            let _ = wishes.send((topic, sender));
+            known.insert(topic.slot(), since.clone());
+            since
+        })
+    }
+
+    pub fn disconnect(&self) {
+        lock(&self.subscriptions).clear();
+    }
+}
+
+/// Waits until a message about a command that was sent at the time `asked` may have been missed.
+pub(crate) async fn missed(since: &mut Option<Since>, asked: BootTime) {
+    match since {
+        Some(since) => _ = since.wait_for(|since| *since >= Some(asked)).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Serves one connection until it fails. Its owners then repeat their commands, and subscribe on
+/// the server that answers. So subscriptions follow failovers and moving slots.
+async fn serve(
+    server: ConnectionInfo,
+    channels: Arc<Channels>,
+    mut wishes: mpsc::UnboundedReceiver<Wish>,
+) {
+    let roster = Arc::clone(&channels.roster);
+    let opened = Connection::open(&server, move |message| {
+        if let [_, Value::BulkString(owner)] = message {
+            roster.wake(owner);
+        }
+    });
+    let connection = match opened.await {
+        Ok(connection) => connection,
+        Err(error) if error.kind() == ErrorKind::Unavailable => return sleep(POLL).await,
+        Err(_) => return sleep(HEARTBEAT).await,
+    };
+    let call = async |command: Cmd| -> Result<Value, Error> {
+        tokio::select! {
+            biased;
+            reply = connection.send(&command, false) => reply,
+            silence = connection.silent(PATIENCE) => Err(silence),
+        }
+    };
+    let mut subscribed = Vec::new();
+    loop {
+        let reply = tokio::select! {
+            biased;
+            () = connection.broken() => return,
+            wish = wishes.recv() => {
+                let Some((topic, since)) = wish else { return };
+                let Some(channel) = channels.name(topic) else { continue };
+                let name = if topic.slot().is_some() { "SSUBSCRIBE" } else { "SUBSCRIBE" };
+                let reply = call(redis::cmd(name).arg(channel).to_owned()).await;
+                match &reply {
+                    Ok(_) => {
+                        since.send_replace(Some(BootTime::now()));
+                        subscribed.push(since);
+                    }
+                    Err(error) if error.kind() == ErrorKind::Unavailable => sleep(POLL).await,
+                    Err(_) => channels.suspend(topic),
+                }
+                reply
+            }
+            () = sleep(HEARTBEAT) => call(redis::cmd("PING")).await,
+        };
+        // A refusal is a sign of life too, for example if the user may not send PING.
+        if reply.is_err_and(|error| error.code().is_none()) {
+            return;
+        }
+    }
+}
