@@ -1,12 +1,45 @@
 //! The worker of `clients/conformance/README.md`.
 
+use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis_lock_client::{Client, Error, ErrorKind, Hold, Lock};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::task::JoinSet;
 
-fn argument(name: &str) -> Option<String> {
-    std::env::args().find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+type Failure = Box<dyn std::error::Error>;
+
+struct Stderr;
+
+impl log::Log for Stderr {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        eprintln!("{}", record.args());
+    }
+
+    fn flush(&self) {}
+}
+
+/// Reports that `run` has dropped the work because of a loss.
+struct Witness(Hold);
+
+impl Drop for Witness {
+    fn drop(&mut self) {
+        if self.0.is_lost() {
+            println!("stopped");
+        }
+    }
+}
+
+fn value<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn number(line: &str, name: &str) -> Option<u64> {
+    value(line, name)?.parse().ok()
 }
 
 fn outcome(result: Result<(), Error>) -> String {
@@ -22,52 +55,114 @@ fn outcome(result: Result<(), Error>) -> String {
     format!("{word} {error}")
 }
 
-/// Reports that `run` has dropped the work because of a loss.
-struct Witness(Hold);
-
-impl Drop for Witness {
-    fn drop(&mut self) {
-        if self.0.is_lost() {
-            println!("stopped");
-        }
-    }
-}
-
 async fn work(hold: Hold, mut lines: UnboundedReceiver<String>) -> Result<(), Error> {
     println!("held {}", hold.token());
     let _witness = Witness(hold.clone());
-    while let Some(key) = lines.recv().await.as_ref().and_then(|it| it.strip_prefix("lock ")) {
-        println!("inner {}", outcome(hold.lock(key).run(async |_| Ok(())).await));
+    while let Some(line) = lines.recv().await {
+        match &line.split(' ').collect::<Vec<_>>()[..] {
+            ["lock", key, mode @ ..] => {
+                let lock = if mode.is_empty() { hold.lock(key) } else { hold.lock(key).shared() };
+                println!("inner {}", outcome(lock.run(async |_| Ok(())).await));
+            }
+            ["guard", name, words @ ..] => {
+                println!("guarded {}", outcome(hold.guard(redis::cmd(name).arg(words)).await));
+            }
+            _ => break,
+        }
     }
     Ok(())
 }
 
+async fn caller(lock: Lock, line: String) -> Vec<String> {
+    let work = async |hold: Hold| match value(&line, "log") {
+        Some(list) => hold.guard(&redis::Cmd::rpush(list, hold.token())).await,
+        None => Ok(()),
+    };
+    let mut outcomes = Vec::new();
+    for _ in 0..number(&line, "turns").unwrap_or(1) {
+        let limit = number(&line, "cancel").map(|ms| fastrand::u64(..=ms * 1_000));
+        let limit = limit.map_or(Duration::MAX, Duration::from_micros);
+        let result = tokio::time::timeout(limit, lock.run(work)).await;
+        outcomes.push(result.map_or("cancelled".to_owned(), outcome));
+    }
+    outcomes
+}
+
+async fn crowd(locks: Client, line: String) {
+    let key = |at: u64| value(&line, "key").unwrap_or_default().replace('#', &at.to_string());
+    let callers = 0..number(&line, "callers").unwrap_or(1);
+    let callers: JoinSet<_> = callers.map(|at| caller(locks.lock(key(at)), line.clone())).collect();
+    let outcomes = callers.join_all().await.concat();
+    outcomes.iter().find(|it| it.starts_with("error")).inspect(|error| eprintln!("{error}"));
+    let count = |word| outcomes.iter().filter(|it| it.starts_with(word)).count();
+    let counts =
+        ["ok", "taken", "lost", "cancelled", "error"].map(|it| format!("{it}={}", count(it)));
+    println!("crowd {}", counts.join(" "));
+}
+
+fn client(arguments: &str) -> Result<Client, Failure> {
+    let ports = value(arguments, "ports").ok_or("no ports")?.split(',');
+    let mut urls: Vec<_> = ports.map(|port| format!("redis://127.0.0.1:{port}")).collect();
+    Ok(match value(arguments, "setup") {
+        Some("sentinel") => {
+            Client::sentinel(SentinelClient::build(urls, "main", None, SentinelServerType::Master)?)
+        }
+        Some("cluster") => Client::cluster(urls)?,
+        _ => Client::open(urls.remove(0))?,
+    })
+}
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let locks = Client::open(("127.0.0.1", argument("port").ok_or("no port")?.parse::<u16>()?))?;
-    let mut lock = locks.lock(argument("key").ok_or("no key")?);
-    let setters: [fn(Lock, Duration) -> Lock; 3] = [Lock::ttl, Lock::wait, Lock::at_least];
-    for (name, set) in ["ttl", "wait", "at_least"].into_iter().zip(setters) {
-        if let Some(ms) = argument(name) {
-            lock = set(lock, Duration::from_millis(ms.parse()?));
+async fn main() -> Result<(), Failure> {
+    log::set_logger(&Stderr).map_err(|error| error.to_string())?;
+    log::set_max_level(log::LevelFilter::Warn);
+    let arguments = std::env::args().collect::<Vec<_>>().join(" ");
+    let locks = client(&arguments)?;
+    let mut lock = locks.lock(value(&arguments, "key").ok_or("no key")?);
+    let setters: [fn(Lock, Duration) -> Lock; 4] =
+        [Lock::ttl, Lock::wait, Lock::at_least, |lock, _| lock.shared()];
+    for (name, set) in ["ttl", "wait", "at_least", "shared"].into_iter().zip(setters) {
+        if let Some(ms) = number(&arguments, name) {
+            lock = set(lock, Duration::from_millis(ms));
         }
     }
-    let (sender, mut lines) = unbounded_channel();
-    let (exit, exited) = tokio::sync::oneshot::channel();
+    let (sender, mut input) = unbounded_channel();
     std::thread::spawn(move || {
-        let input = std::io::stdin().lines().map_while(Result::ok);
-        input.take_while(|line| line != "exit").for_each(|line| _ = sender.send(line));
-        // The sender stays alive, so that the work does not end by itself.
-        exit.send(sender)
+        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let (to_work, lines) = unbounded_channel();
+    let mut run = std::pin::pin!(lock.run(async |hold| work(hold, lines).await));
+    let (mut is_running, mut is_closed) = (false, false);
     println!("ready");
-    lines.recv().await;
-    tokio::select! {
-        result = lock.run(async |hold| work(hold, lines).await) => println!("result {}", outcome(result)),
-        _ = exited => {}
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
+    loop {
+        tokio::select! {
+            result = &mut run, if is_running => {
+                println!("result {}", outcome(result));
+                is_running = false;
+                if !is_closed {
+                    return Ok(());
+                }
+            }
+            line = input.recv() => match line.as_deref() {
+                None | Some("exit") => return Ok(()),
+                Some("go") => is_running = true,
+                Some("close") => {
+                    is_closed = true;
+                    let locks = locks.clone();
+                    tokio::spawn(async move {
+                        locks.close().await;
+                        println!("closed");
+                    });
+                }
+                Some(line) if line.starts_with("crowd") => {
+                    tokio::spawn(crowd(locks.clone(), line.to_owned()));
+                }
+                Some(line) => _ = to_work.send(line.to_owned()),
+            },
+            _ = terminate.recv() => return Ok(()),
+            _ = interrupt.recv() => return Ok(()),
+        }
     }
-    Ok(())
 }

@@ -25,13 +25,12 @@ impl Answer {
         route: Route<'_>,
     ) -> Result<Self, Error> {
         let (asked, servers) = (BootTime::now(), client.servers());
-        let channels = &client.notices().channels;
-        if let Some(channel) = channels.name(topic).filter(|_| !servers.is_managed()) {
+        if let Some(channel) = client.channel(topic) {
             match servers.call(route, command.clone().arg("NOTIFY").arg(channel)).await {
                 Ok((reply, node)) => {
                     return Ok(Self { asked, reply, notifier: node.map(|node| (node, topic)) });
                 }
-                Err(error) if error.refuses_notify() => channels.suspend(topic),
+                Err(error) if error.refuses_notify() => client.notices().channels.suspend(topic),
                 Err(error) => return Err(error),
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::connection::server;
 use crate::error::{Error, ErrorKind};
-use crate::notices::Notices;
+use crate::notices::{Notices, Topic};
 use crate::servers::{Servers, Topology};
 use redis::{ConnectionInfo, IntoConnectionInfo};
 use std::fmt;
@@ -153,6 +153,11 @@ impl Client {
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.0.servers
+    }
+
+    /// Returns the channel for `NOTIFY`, unless this client cannot hear of the topic.
+    pub(crate) fn channel(&self, topic: Topic) -> Option<String> {
+        self.notices().channels.name(topic).filter(|_| !self.servers().is_managed())
     }
 
     pub(crate) fn notices(&self) -> &Notices {

@@ -25,7 +25,7 @@ pub(crate) fn valid_until(requested: BootTime, ttl: Duration) -> BootTime {
     requested + ttl.saturating_sub(drift(ttl))
 }
 
-fn drift(ttl: Duration) -> Duration {
+pub(crate) fn drift(ttl: Duration) -> Duration {
     ttl / 100 + Duration::from_millis(2)
 }
 

@@ -36,12 +36,11 @@ impl Keeper {
         let lock = &self.claim.lock;
         let (ttl, mut asked) = (lock.ttl, grant.asked);
         sleep_until(asked + BRIEF.min(ttl / 3)).await;
-        // A shard channel reports no loss, so an extension must name the normal channel.
-        let is_sharded = grant.notifier.as_ref().is_some_and(|(_, topic)| topic.slot().is_some());
-        let (mut next, mut since) = match is_sharded {
-            true => (asked, None),
-            false => (asked + ttl / 3, grant.listen(&lock.client)),
-        };
+        // A grant in a cluster has named a shard channel or none, so an extension names the channel.
+        let is_named = grant.notifier.as_ref().is_some_and(|(_, topic)| topic.slot().is_none());
+        let mut since = if is_named { grant.listen(&lock.client) } else { None };
+        let is_due = !is_named && lock.client.channel(Topic::Losses).is_some();
+        let mut next = if is_due { asked } else { asked + ttl / 3 };
         // A silent connection must not delay the next try, and a slow reply must still count.
         let mut tries = JoinSet::<Result<Answer, Error>>::new();
         loop {

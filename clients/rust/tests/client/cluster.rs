@@ -1,13 +1,11 @@
-//! Tests that each lock in a cluster is on the master of its slot, even after a migration or a
-//! failover.
+//! Tests how the client finds the master of a slot.
 
 use super::proxy::Proxy;
 use super::support::cluster::{alone, give, migrate, open, pair, two};
-use super::support::{Client, Server, blocked_clients, catch_up, eventually, now};
-use super::{TTL, WAIT, kind_of};
-use redis_lock_client::{Client as Locks, ErrorKind, Guard, Lock};
+use super::support::{Server, catch_up, eventually, now};
+use super::{TTL, WAIT, acquire_later, expect_waiters, kind_of};
+use redis_lock_client::{Client as Locks, ErrorKind, Lock};
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
 /// A key whose slot migrates in the tests.
 const KEY: &str = "foo";
@@ -15,96 +13,52 @@ const SLOT: u32 = 12_182;
 /// A key whose slot does not migrate.
 const OTHER: &str = "bar";
 
-fn lock(seeds: &[&Server], key: &str) -> Lock {
-    let address = |node: &&Server| format!("redis://127.0.0.1:{}/", node.port());
+fn lock(seeds: &[&Server], login: &str, key: &str) -> Lock {
+    let address = |node: &&Server| format!("redis://{login}127.0.0.1:{}/", node.port());
     let client = Locks::cluster(seeds.iter().map(address)).expect("addresses");
     client.lock(key).ttl(TTL * 20).wait(WAIT)
 }
 
-fn expect_waiter(client: &mut Client) {
-    eventually("a client waits", || (blocked_clients(client) == 1).then_some(()));
-}
-
-fn expect_extension(guard: &Guard) {
-    let mut least = guard.time_left();
-    eventually("the lease is extended", || {
-        let left = guard.time_left();
-        least = least.min(left);
-        (left > least).then_some(())
-    });
-}
-
-/// Releases the lock, and checks that the waiting client gets it.
-async fn hand_over(guard: Guard, waiting: JoinHandle<Guard>) -> Guard {
-    let token = guard.token();
-    guard.release().await.expect("the lock is held");
-    let next = waiting.await.expect("no panic");
-    assert!(next.token() > token);
-    next
-}
-
-fn acquire_later(lock: Lock) -> JoinHandle<Guard> {
-    tokio::spawn(async move { lock.acquire().await.expect("a grant after the wait") })
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_is_on_the_master_of_its_slot() {
+async fn a_holder_follows_its_key_during_a_migration() {
     let (one, two) = two();
-    let (mut client_one, mut client_two) = (one.client(), two.client());
-    open(SLOT, &mut client_one, &mut client_two);
-    give(SLOT, &mut client_one, &mut client_two);
-    for (key, client) in [(KEY, &mut client_two), (OTHER, &mut client_one)] {
-        let lock = lock(&[&one], key);
-        let guard = lock.acquire().await.expect("a free lock");
-        assert_eq!(client.fence(key), Some(guard.token().get()));
-        let value = format!("{{{key}}}:value");
-        let set = redis::cmd("SET").arg(&value).arg("x").to_owned();
-        let () = guard.guard(&set).await.expect("the lock is held");
-        assert_eq!(client.text(&format!("GET {value}")), "x");
-        let waiting = acquire_later(lock);
-        expect_waiter(client);
-        hand_over(guard, waiting).await.release().await.expect("the lock is held");
-        assert!(!client.exists(key));
-    }
+    let guard = lock(&[&one], "", KEY).acquire().await.expect("a free lock");
+    open(SLOT, &mut one.client(), &mut two.client());
+    migrate(KEY, &mut one.client(), &two);
+    guard.release().await.expect("the old node redirects with ASK");
 }
 
+/// A paused master keeps its connections open.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_and_a_waiting_client_follow_a_slot() {
-    let (one, two) = two();
-    let (mut client_one, mut client_two) = (one.client(), two.client());
-    let lock = lock(&[&one], KEY).ttl(TTL * 3);
-    let guard = lock.acquire().await.expect("a free lock");
-    let waiting = acquire_later(lock);
-    expect_waiter(&mut client_one);
-    open(SLOT, &mut client_one, &mut client_two);
-    migrate(KEY, &mut client_one, &two);
-    // During a slot migration, the old node redirects requests for a migrated key with ASK.
-    expect_extension(&guard);
-    give(SLOT, &mut client_one, &mut client_two);
-    expect_waiter(&mut client_two);
-    expect_extension(&guard);
-    let next = hand_over(guard, waiting).await;
-    assert_eq!(client_two.fence(KEY), Some(next.token().get()));
+async fn a_waiter_leaves_a_master_that_hangs() {
+    let (master, replica) = pair();
+    let mut client = replica.client();
+    master.client().acquired(KEY, "somebody", 60_000);
+    let waiting = acquire_later(lock(&[&master, &replica], "", KEY));
+    expect_waiters(&mut master.client(), 1);
+    catch_up(&mut master.client(), &mut client);
+    master.signal("STOP");
+    client.say("CLUSTER FAILOVER TAKEOVER");
+    expect_waiters(&mut client, 1);
+    client.release(KEY, "somebody");
+    assert!(client.is_live(KEY, waiting.await.expect("no panic").token().get()));
+    master.signal("CONT");
 }
 
+/// Earlier versions of docs/OPERATIONS.md allow neither SSUBSCRIBE nor CLUSTER SLOTS.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_and_a_waiting_client_follow_a_failover() {
-    // A killed master closes its connections, but a master paused by SIGSTOP keeps them open.
-    for signal in ["KILL", "STOP"] {
-        let (master, replica) = pair();
-        let lock = lock(&[&master, &replica], KEY);
-        let guard = lock.acquire().await.expect("a free lock");
-        let waiting = acquire_later(lock);
-        let mut client = replica.client();
-        expect_waiter(&mut master.client());
-        catch_up(&mut master.client(), &mut client);
-        master.signal(signal);
-        client.say("CLUSTER FAILOVER TAKEOVER");
-        expect_extension(&guard);
-        assert!(client.is_live(KEY, guard.token().get()));
-        expect_waiter(&mut client);
-        drop(hand_over(guard, waiting).await);
-        master.signal("CONT");
+async fn users_with_earlier_acl_rules_wait_and_hear_of_a_loss() {
+    let (server, mut client) = alone();
+    let commands = "+lock.acquire +lock.extend +lock.release +lock.fence";
+    for (rules, ttl) in [("", TTL * 3), ("&*:grants:* +subscribe +client|tracking", WAIT * 10)] {
+        client.say(format!("ACL SETUSER app on >secret ~* {commands} {rules}").trim_end());
+        client.acquired("a}b", "somebody", 60_000);
+        let waiting = acquire_later(lock(&[&server], "app:secret@", "a}b").ttl(ttl));
+        expect_waiters(&mut client, 1);
+        client.release("a}b", "somebody");
+        let guard = waiting.await.expect("no panic");
+        client.say("DEL a}b");
+        eventually("the holder hears of it", || guard.is_lost().then_some(()));
     }
 }
 

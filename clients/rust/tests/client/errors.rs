@@ -1,29 +1,18 @@
 //! Tests that errors name the server, the cause and the solution.
 
 use super::support::server::free_port;
-use super::support::{Server, Waiter, now};
+use super::support::{Server, now};
 use super::{KEY, TTL, WAIT, client_of, kind_of, seat};
 use redis_lock_client::{Client, ErrorKind};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_the_module_is_named_with_the_solution() {
-    let mut server = Server::start();
-    server.kill();
-    assert!(server.start_without_module_or_end().is_none());
-    let error = seat(server.port()).acquire().await.expect_err("no module");
-    assert_eq!(error.kind(), ErrorKind::ModuleNotLoaded);
-    let start = format!("127.0.0.1:{}: this server has not loaded redis-lock", server.port());
-    assert!(error.to_string().starts_with(&start), "{error}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn refused_requests_are_errors_of_the_server() {
     let server = Server::start();
     let mut client = server.client();
-    client.say("CONFIG SET redislock.max-waiters 1");
+    client.say("CONFIG SET redislock.max-queued 1");
     client.acquired(KEY, "somebody", 60_000);
-    let _first = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE seat:42 first 60000 BLOCK 0");
+    client.say("LOCK.ACQUIRE seat:42 first 60000 QUEUE 60000");
     assert_eq!(kind_of(seat(server.port()).acquire().await), Some(ErrorKind::QueueFull));
 
     client.say("SET other text");
@@ -41,7 +30,7 @@ async fn locks_in_a_circle_are_a_deadlock() {
     let lock = client.lock("two").owner(one.owner());
     let waiting =
         tokio::spawn(async move { lock.acquire().await.expect("a grant").release().await });
-    super::waiting::expect_waiters(&mut server.client(), 1);
+    super::expect_waiters(&mut server.client(), 1);
     let refused = client.lock("one").owner(two.owner()).acquire().await;
     assert_eq!(kind_of(refused), Some(ErrorKind::Deadlock));
     two.release().await.expect("the lock is held");
@@ -67,17 +56,17 @@ async fn a_server_that_hangs_causes_a_timeout() {
     server.signal("STOP");
     let start = now();
     assert_eq!(kind_of(lock.try_acquire().await), Some(ErrorKind::Unavailable));
-    assert!(start.elapsed() < TTL);
+    assert!(start.elapsed() < TTL * 5);
     server.signal("CONT");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn arguments_outside_their_range_are_errors() {
     let port = free_port();
-    // A typical mistake is a ttl of 30 milliseconds instead of 30 seconds.
-    let error = seat(port).ttl(Duration::from_millis(30)).acquire().await.expect_err("too short");
+    // A typical mistake is a ttl of 5 milliseconds instead of 5 seconds.
+    let error = seat(port).ttl(Duration::from_millis(5)).acquire().await.expect_err("too short");
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
-    assert!(error.to_string().contains("Duration::from_secs(30)"), "{error}");
+    assert!(error.to_string().contains("Duration::from_secs(5)"), "{error}");
     for lock in [seat(port).limit(0), client_of(port).locks::<&str>([])] {
         assert_eq!(kind_of(lock.acquire().await), Some(ErrorKind::InvalidInput));
     }

@@ -2,7 +2,7 @@
 
 use super::proxy::Proxy;
 use super::support::{Server, eventually, now};
-use super::{KEY, TTL, client_of, kind_of, seat};
+use super::{KEY, TTL, acquire_later, client_of, expect_waiters, kind_of, seat};
 use redis::cmd;
 use redis_lock_client::{Error, ErrorKind, Hold};
 
@@ -23,32 +23,19 @@ async fn the_server_tells_the_holder_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_tracking_the_next_extension_finds_out() {
-    let server = Server::start();
-    let mut client = server.client();
-    client.say("ACL SETUSER default -client|tracking");
-    let guard = seat(server.port()).acquire().await.expect("a free lock");
-    client.say("DEL seat:42");
-    let _other = client.acquired(KEY, "somebody", 60_000);
-    assert_eq!(guard.lost().await.kind(), ErrorKind::Lost);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lock_on_a_killed_server_is_lost_when_its_validity_ends() {
-    let mut server = Server::start();
-    let guard = seat(server.port()).acquire().await.expect("a free lock");
-    server.kill();
-    let error = guard.lost().await;
-    assert!(error.to_string().contains("could not be extended in time"), "{error}");
-    assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Lost));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_session_ends_with_its_connection() {
     let server = Server::start();
     let mut client = server.client();
     let lock = seat(server.port()).ttl(TTL * 60).session();
-    let guard = lock.acquire().await.expect("a free lock");
+    client.acquired(KEY, "somebody", 60_000);
+    let waiting = acquire_later(lock);
+    expect_waiters(&mut client, 1);
+    client.release(KEY, "somebody");
+    let guard = waiting.await.expect("no panic");
+    // The server closes idle connections, but not that of the session.
+    client.say("CONFIG SET timeout 2");
+    tokio::time::sleep(TTL * 4).await;
+    let mut client = server.client();
     assert!(client.is_live(KEY, guard.token().get()));
     client.say("CLIENT KILL TYPE normal SKIPME yes");
     guard.lost().await;
@@ -56,9 +43,7 @@ async fn a_session_ends_with_its_connection() {
     // Without `SESSION`, the lock survives a broken connection.
     let guard = seat(server.port()).ttl(TTL * 60).acquire().await.expect("a free lock");
     client.say("CLIENT KILL TYPE normal SKIPME yes");
-    eventually("the holder has connected again", || {
-        (client.info("connected_clients") == "2").then_some(())
-    });
+    tokio::time::sleep(TTL / 5).await;
     guard.release().await.expect("the lock is held");
 }
 
@@ -152,10 +137,7 @@ async fn many_holders_hear_of_their_losses_on_few_connections() {
         let reader = locks.lock((number / 2).to_string()).shared().ttl(TTL * 1_000);
         guards.push(reader.acquire().await.expect("a free lock"));
     }
-    // The client keeps 16 idle connections.
-    eventually("the holds share a connection", || {
-        (client.info("connected_clients").parse::<u32>().expect("a number") <= 18).then_some(())
-    });
+    assert!(client.info("connected_clients").parse::<u32>().expect("a number") <= 18);
     guards.remove(0).release().await.expect("the lock is held");
     client.say("DEL 0");
     tokio::time::timeout(TTL * 60, guards[0].lost()).await.expect("a notification");

@@ -7,10 +7,9 @@ mod support;
 mod addresses;
 #[cfg(feature = "blocking")]
 mod blocking;
+mod closing;
 mod cluster;
-mod conformance;
 mod errors;
-mod fake;
 mod losing;
 #[cfg(feature = "connection-manager")]
 mod manager;
@@ -23,8 +22,9 @@ mod sentinel;
 mod tls;
 mod waiting;
 
-use redis_lock_client::{Client, Error, ErrorKind, Lock};
+use redis_lock_client::{Client, Error, ErrorKind, Guard, Lock};
 use std::time::Duration;
+use tokio::task::JoinHandle;
 
 /// A ttl of one second is long enough for a busy machine, and short enough for tests that wait
 /// until the lease expires.
@@ -41,6 +41,24 @@ fn client_of(port: u16) -> Client {
 
 fn seat(port: u16) -> Lock {
     client_of(port).lock(KEY).ttl(TTL).wait(WAIT)
+}
+
+fn expect_waiters(client: &mut support::Client, count: usize) {
+    let is_reached =
+        |client: &mut support::Client| client.info("redislock_queued") == count.to_string();
+    support::eventually("the callers wait", || is_reached(client).then_some(()));
+}
+
+/// Starts a task that waits for the lock.
+fn acquire_later(lock: Lock) -> JoinHandle<Guard> {
+    tokio::spawn(async move { lock.acquire().await.expect("a grant after the wait") })
+}
+
+#[test]
+fn the_readme_shows_the_example() {
+    let example = include_str!("../../examples/worker.rs");
+    let (_, program) = example.split_once('\n').expect("a comment and the program");
+    assert!(include_str!("../../README.md").contains(program));
 }
 
 fn kind_of<T>(result: Result<T, Error>) -> Option<ErrorKind> {

@@ -16,6 +16,16 @@ async fn the_keys_of_all_enclosing_holds_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn limited_locks_nest_until_the_limit_is_used_up() {
+    let server = Server::start();
+    let outer = client_of(server.port()).lock(KEY).limit(2).acquire().await.expect("a free lock");
+    let inner = outer.lock(KEY).shared().acquire().await.expect("room for two");
+    assert_eq!(kind_of(inner.lock(KEY).shared().acquire().await), Some(ErrorKind::Nested));
+    inner.release().await.expect("the lock is held");
+    outer.release().await.expect("the lock is still held");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_locks_of_one_hold_exclude_each_other() {
     let server = Server::start();
     let outer = client_of(server.port()).lock(KEY).acquire().await.expect("a free lock");

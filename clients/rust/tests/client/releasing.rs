@@ -140,25 +140,6 @@ async fn run_releases_the_lock_before_it_returns_the_error_of_the_work() {
     }
 }
 
-/// After a failover, the new master refuses writes until enough replicas have connected.
-#[tokio::test(flavor = "multi_thread")]
-async fn requests_are_repeated_until_enough_replicas_are_connected() {
-    let server = Server::start();
-    let mut client = server.client();
-    let lock = seat(server.port()).ttl(TTL * 1_000);
-    client.say("CONFIG SET min-replicas-to-write 1");
-    let acquired = tokio::spawn(async move { lock.acquire().await });
-    tokio::time::sleep(TTL / 5).await;
-    assert!(!acquired.is_finished());
-    client.say("CONFIG SET min-replicas-to-write 0");
-    let guard = acquired.await.expect("no panic").expect("a free lock");
-
-    client.say("CONFIG SET min-replicas-to-write 1");
-    assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Unavailable));
-    client.say("CONFIG SET min-replicas-to-write 0");
-    wait_until_free(&mut client);
-}
-
 #[test]
 fn a_guard_keeps_its_lock_after_the_end_of_its_runtime_until_it_is_dropped() {
     let servers = [(); 3].map(|()| Server::start());

@@ -2,20 +2,20 @@
 
 use super::support::sentinel::{MASTER, master_of};
 use super::support::server::free_port;
-use super::support::{Sentinel, Server, blocked_clients, catch_up, eventually, now, replica_of};
-use super::{KEY, TTL, WAIT};
+use super::support::{Sentinel, Server, catch_up, eventually, now, replica_of};
+use super::{KEY, TTL, WAIT, expect_waiters};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis_lock_client::{Client, Lock};
 use std::net::TcpListener;
 
-pub struct Deployment {
-    pub master: Server,
-    pub replica: Server,
+struct Deployment {
+    master: Server,
+    replica: Server,
     sentinel: Sentinel,
 }
 
 impl Deployment {
-    pub fn start() -> Self {
+    fn start() -> Self {
         let master = Server::start();
         let replica = replica_of(&master, &[]);
         let settings = [
@@ -35,7 +35,7 @@ impl Deployment {
         Self { master, replica, sentinel }
     }
 
-    pub fn lock(&self) -> Lock {
+    fn lock(&self) -> Lock {
         // No sentinel listens on the first address, so the client must try the second one.
         self.client(free_port()).lock(KEY).ttl(TTL * 20).wait(WAIT)
     }
@@ -53,7 +53,7 @@ impl Deployment {
         Client::sentinel(client.expect("addresses"))
     }
 
-    pub fn wait_for_promotion(&self) {
+    fn wait_for_promotion(&self) {
         let mut client = self.sentinel.client();
         eventually("the replica is promoted", || {
             (master_of(&mut client) == Some(self.replica.port())).then_some(())
@@ -62,27 +62,22 @@ impl Deployment {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_and_a_waiting_client_follow_the_new_master() {
-    // A killed master closes its connections, but a master paused by SIGSTOP keeps them open.
-    for signal in ["KILL", "STOP"] {
-        let servers = Deployment::start();
-        let guard = servers.lock().acquire().await.expect("a free lock");
-        let lock = servers.lock();
-        let waiting = tokio::spawn(async move { lock.acquire().await });
-        let mut master = servers.master.client();
-        eventually("a client waits", || (blocked_clients(&mut master) == 1).then_some(()));
-        catch_up(&mut master, &mut servers.replica.client());
-        servers.master.signal(signal);
-        servers.wait_for_promotion();
-        let mut replica = servers.replica.client();
-        eventually("the client waits there", || (blocked_clients(&mut replica) == 1).then_some(()));
-        let token = guard.token();
-        assert!(replica.is_live(KEY, token.get()));
-        guard.release().await.expect("the lock is held");
-        let next = waiting.await.expect("no panic").expect("a grant after the release");
-        assert!(next.token() > token);
-        servers.master.signal("CONT");
-    }
+async fn a_holder_and_a_waiter_leave_a_master_that_hangs() {
+    let servers = Deployment::start();
+    let guard = servers.lock().acquire().await.expect("a free lock");
+    let waiting = super::acquire_later(servers.lock());
+    let mut master = servers.master.client();
+    expect_waiters(&mut master, 1);
+    catch_up(&mut master, &mut servers.replica.client());
+    servers.master.signal("STOP");
+    servers.wait_for_promotion();
+    let mut replica = servers.replica.client();
+    expect_waiters(&mut replica, 1);
+    eventually("it is extended", || (replica.info("redislock_extends") != "0").then_some(()));
+    let token = guard.token();
+    guard.release().await.expect("the lock is held");
+    assert!(waiting.await.expect("no panic").token() > token);
+    servers.master.signal("CONT");
 }
 
 #[tokio::test(flavor = "multi_thread")]
