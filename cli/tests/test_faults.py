@@ -147,6 +147,11 @@ def test_with_a_silent_server_the_job_ends_before_the_lease(site: Site) -> None:
     within(0, measure_delay)
 
 
+def test_a_loss_names_the_last_error(site: Site) -> None:
+    site.server.call("ACL", "SETUSER", "default", "-lock.extend")
+    assert "NOPERM" in site.shell("redis-lock run -t 2s k -- sleep 100", 76).stderr
+
+
 @pytest.mark.parametrize(("aof", "status"), [("yes", 0), ("no", 76)])
 def test_a_restart_ends_the_job_only_if_the_lock_is_lost(site: Site, aof: str, status: int) -> None:
     server = site.use(f"appendonly {aof}", "appendfsync always")
@@ -154,7 +159,7 @@ def test_a_restart_ends_the_job_only_if_the_lock_is_lost(site: Site, aof: str, s
     server.kill()
     assert server.start()
     if status == 0:
-        eventually("it has checked its lock", lambda: "cmdstat_lock.fence" in server.client.info("commandstats"))
+        eventually("it has checked its lock", lambda: "cmdstat_lock.extend" in server.client.info("commandstats"))
         job.program.send("")
     assert job.program.wait() == status
     assert not server.call("EXISTS", "k")

@@ -85,7 +85,7 @@ def test_hosts_that_have_split_the_servers_try_again(site: Site) -> None:
 def test_a_quarantine_and_a_full_queue_are_named_after_a_wait(site: Site) -> None:
     line = "redis-lock run -w 200ms -E 0 k -- echo ran"
     site.server.call("LOCK.ACQUIRE", "k", "other", 60_000)
-    site.server.call("CONFIG", "SET", "redislock.max-waiters", 1)
+    site.server.call("CONFIG", "SET", "redislock.max-queued", 1)
     site.start("redis-lock", "run", "k", "--", "true")
     eventually("it waits", lambda: site.server.waiters("k"))
     assert "QUEUEFULL" in refusal(site, 69, line)

@@ -61,10 +61,12 @@ def test_a_held_lock_has_its_own_exit_code(site: Site) -> None:
     assert not (site.folder / "ran").exists()
 
 
-def test_a_wait_of_two_hours_is_one_request(site: Site) -> None:
-    site.server.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
-    site.shell("redis-lock run -w 2h k -- true")
-    assert re.search(r"BLOCK 7(199|200)\d{3}\b", str(site.server.client.slowlog_get(100)))
+def test_a_wait_of_two_hours_has_a_position_in_the_queue(site: Site) -> None:
+    site.server.call("LOCK.ACQUIRE", "k", "other", 60_000)
+    job = site.start("redis-lock", "run", "-w", "2h", "k", "--", "echo", "ran")
+    eventually("it waits", lambda: site.server.waiters("k"))
+    site.server.call("LOCK.RELEASE", "k", "other")
+    job.read("ran")
 
 
 def test_shared_and_limited_locks_have_several_holders(site: Site) -> None:

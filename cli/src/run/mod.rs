@@ -107,7 +107,11 @@ async fn supervise(
             job.group.end_without_lock();
             loss = Some(match hold.is_lost() {
                 true => hold.lost().await.to_string(),
-                false => "the lock is lost: no server has extended the lease".to_owned(),
+                false => {
+                    let cause = hold.last_error().map(|it| format!("; the last error was: {it}"));
+                    let cause = cause.unwrap_or_default();
+                    format!("the lock is lost: no server has extended the lease{cause}")
+                }
             });
         }
         if let Some(status) = job.check(out)? {

@@ -88,7 +88,7 @@ pub(crate) async fn release_and_report(
     let loss = validity.loss().filter(|loss| *loss != Loss::Released).map(|it| hold.error(it));
     let result = tokio::time::timeout(MAX_RELEASE.min(validity.end().left()), &mut release).await;
     let is_late = result.is_err();
-    let trouble = || hold.trouble().filter(|it| it.kind() == ErrorKind::Unavailable);
+    let trouble = || hold.last_error().filter(|it| it.kind() == ErrorKind::Unavailable);
     let result = result.unwrap_or_else(|_| Err(trouble().unwrap_or_else(Error::no_server)));
     if let Some(caller) = caller {
         let _ = caller.send(loss.map_or(result, Err));

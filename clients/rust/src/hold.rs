@@ -35,15 +35,14 @@ struct State {
     owner: Owner,
     token: Token,
     validity: Validity,
-    /// The last error since the lease was extended.
-    trouble: Mutex<Option<Error>>,
+    last_error: Mutex<Option<Error>>,
 }
 
 impl Hold {
     pub(crate) fn new(lock: &Lock, owner: &Owner, token: Token, validity: Validity) -> Self {
         let (lock, owner) = (lock.clone(), owner.clone());
-        let (granted, trouble) = (BootTime::now(), Mutex::default());
-        Self(Arc::new(State { lock, granted, owner, token, validity, trouble }))
+        let (granted, last_error) = (BootTime::now(), Mutex::default());
+        Self(Arc::new(State { lock, granted, owner, token, validity, last_error }))
     }
 
     /// Returns how much longer the lock must stay held after the work ([`Lock::at_least`]).
@@ -77,20 +76,22 @@ impl Hold {
         self.0.lock.keys[0].escape_ascii()
     }
 
-    pub(crate) fn trouble(&self) -> Option<Error> {
-        mutex::lock(&self.0.trouble).clone()
+    /// Returns the last error of the server or the connection since the lease was extended.
+    pub fn last_error(&self) -> Option<Error> {
+        mutex::lock(&self.0.last_error).clone()
     }
 
-    pub(crate) fn set_trouble(&self, error: Option<Error>) {
-        *mutex::lock(&self.0.trouble) = error;
+    pub(crate) fn set_last_error(&self, error: Option<Error>) {
+        *mutex::lock(&self.0.last_error) = error;
     }
 
     /// Remembers the error for a loss, and logs it unless it repeats the previous one.
     pub(crate) fn note_failed_extension(&self, error: Error) {
-        if self.trouble().is_none_or(|it| (it.kind(), it.code()) != (error.kind(), error.code())) {
+        if self.last_error().is_none_or(|it| (it.kind(), it.code()) != (error.kind(), error.code()))
+        {
             log::warn!("{}: the lease could not be extended: {error}", self.name());
         }
-        self.set_trouble(Some(error));
+        self.set_last_error(Some(error));
     }
 
     pub(crate) fn error(&self, loss: Loss) -> Error {
@@ -101,7 +102,7 @@ impl Hold {
             Loss::Closed => "the client is closed",
         };
         let error = Error::new(ErrorKind::Lost, format!("the lock is lost: {reason}"));
-        self.trouble().into_iter().fold(error, Error::after)
+        self.last_error().into_iter().fold(error, Error::after)
     }
 
     /// Creates a further lock for the same unit of work. It has the owner of this hold, so a

@@ -101,6 +101,9 @@ impl Servers {
         };
         let (mut redirections, mut is_asking) = (0, false);
         loop {
+            if slot.is_some() && !is_asking {
+                lock(&self.masters).insert(slot, Arc::clone(&node));
+            }
             let error = match self.send(&node, route, command, is_asking).await {
                 Ok(reply) => return Ok((reply, Some(node))),
                 Err(error) => error,
@@ -114,9 +117,6 @@ impl Servers {
                 return Err(error);
             };
             (node, is_asking, redirections) = (self.node(server), is_ask, redirections + 1);
-            if !is_asking {
-                lock(&self.masters).insert(slot, Arc::clone(&node));
-            }
         }
     }
 

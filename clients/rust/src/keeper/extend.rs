@@ -50,7 +50,7 @@ impl Keeper {
                     match answer {
                         Ok(answer) if answer.reply == Value::Int(1) => {
                             hold.validity().extend(valid_until(answer.asked, ttl));
-                            hold.set_trouble(None);
+                            hold.set_last_error(None);
                             // The reply to an earlier try may be older than the sign of a loss.
                             if answer.asked >= asked {
                                 (next, since) = (asked + ttl / 3, answer.listen(&lock.client));
@@ -69,7 +69,7 @@ impl Keeper {
                 }
                 () = self.member.woken() => {}
                 () = missed(&mut since, asked) => {}
-                () = sleep_until(next) => if !tries.is_empty() && hold.trouble().is_none() {
+                () = sleep_until(next) => if !tries.is_empty() && hold.last_error().is_none() {
                     hold.note_failed_extension(Error::no_server());
                 },
             }

@@ -112,7 +112,7 @@ impl Keeper {
                 }
                 Err(error) => {
                     may_have_run |= matches!(error.code(), None | Some("UNBLOCKED"));
-                    self.claim.hold.get().inspect(|hold| hold.set_trouble(Some(error)));
+                    self.claim.hold.get().inspect(|hold| hold.set_last_error(Some(error)));
                 }
             }
             sleep(pause).await;

@@ -217,7 +217,7 @@ impl<'lock> Run<'lock> {
                 match command {
                     Command::Extended => {
                         hold.validity().extend(self.attempt.valid_until());
-                        hold.set_trouble(None);
+                        hold.set_last_error(None);
                     }
                     Command::Lost(loss) => hold.validity().lose(loss),
                     command => self.send(command),
