@@ -104,11 +104,12 @@ impl Error {
     }
 
     /// Returns whether the server has refused the option NOTIFY. Version 0.1.0 of the module knows
-    /// it only together with QUEUE.
+    /// it only together with QUEUE. CROSSSLOT comes from a cluster node that was opened as one server.
     pub(crate) fn refuses_notify(&self) -> bool {
         let starts = ["ERR syntax error: NOTIFY", "ERR syntax error: 'NOTIFY"];
         starts.iter().any(|start| self.message.starts_with(start))
-            || self.code() == Some("NOPERM") && self.message.ends_with("the channel of NOTIFY")
+            || matches!(self.code(), Some("NOPERM" | "CROSSSLOT"))
+                && self.message.contains("the channel of NOTIFY")
     }
 
     /// Returns whether the key contains another value than a lock, such as the string of `SET NX`.
