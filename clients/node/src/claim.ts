@@ -1,12 +1,13 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import type { Listener } from './audience';
 import type { Command } from './drivers/driver';
-import { hasCode, mayHaveRun } from './errors';
-import { sendAtExit } from './farewell';
+import { hasCode, mayHaveRun, textOf } from './errors';
+import { forgetAtExit, sendAtExit } from './farewell';
 import type { Link } from './link';
+import type { Lane, Master } from './master';
 import type { KeyList, Settings } from './options';
 import type { Owner } from './owner';
 import { Alarm } from './signal';
-import { Bell, now } from './time';
+import { ignore, now, sleep } from './time';
 
 /** The pause before a request is repeated without a notification. */
 export const POLL_MS = 50;
@@ -14,16 +15,19 @@ export const POLL_MS = 50;
 const CANCEL_MS = 10_000;
 
 /** One request for a lock, from its first command until the server has forgotten it. */
-export class Claim {
-  readonly bell = new Bell();
+export class Claim implements Listener {
   readonly alarm: Alarm;
   readonly label: string;
+  readonly slot: number | undefined;
   /** Whether an ACQUIRE got no answer, and may still reach the server. */
   inDoubt = false;
+  wake = ignore;
+  interrupt: (reason: string) => void = ignore;
   /** Returns the command that ends the claim now, if one is needed. */
   farewell = (): Command | undefined => this.releaseCommand();
-  private readonly stopListening: () => void;
-  private readonly forget: () => void;
+  private master?: Master;
+  /** Whether the keys have moved to a master that does not have their slot yet. */
+  private isMoving = false;
 
   constructor(
     readonly link: Link,
@@ -33,10 +37,14 @@ export class Claim {
     parents: AbortSignal[],
   ) {
     this.label = `lock ${keys.join(', ')}`;
+    this.slot = link.slotOf(keys[0]);
     this.alarm = new Alarm(parents);
-    this.alarm.signal.addEventListener('abort', this.bell.ring);
-    this.stopListening = link.notices.join(owner.name, this.bell);
-    this.forget = sendAtExit(link.driver, () => this.farewell());
+    link.audience.add(this);
+    sendAtExit(this);
+  }
+
+  get address(): string | undefined {
+    return this.master?.address;
   }
 
   command(verb: 'ACQUIRE' | 'EXTEND' | 'RELEASE', ...args: (string | number)[]): Command {
@@ -46,6 +54,33 @@ export class Claim {
 
   releaseCommand(token?: number): Command {
     return this.command('RELEASE', ...(token && !this.inDoubt ? ['TOKEN', token] : ['CANCEL', CANCEL_MS]));
+  }
+
+  /** Adds NOTIFY to the command if the server accepts that. */
+  async sendWithNotify(command: Command, lane: Lane, queue: boolean): Promise<unknown> {
+    const { audience } = this.link;
+    const notify = !audience.lacksChannels && (queue || !audience.lacksLossReports);
+    try {
+      const reply = await this.link.call(this.slot, (master, asking) => {
+        this.master = master;
+        this.isMoving = asking;
+        const channel = master.notices.channelOf(queue ? this.slot : undefined);
+        return master.send(notify ? [...command, 'NOTIFY', channel] : command, asking, lane);
+      });
+      this.master?.prepare();
+      return reply;
+    } catch (error) {
+      if (!notify) throw error;
+      if (/^NOPERM .*channel of NOTIFY/.test(textOf(error))) audience.lacksChannels = true;
+      else if (!queue && /^ERR (syntax error|wrong number)/.test(textOf(error))) audience.lacksLossReports = true;
+      else throw error;
+      return this.sendWithNotify(command, lane, queue);
+    }
+  }
+
+  /** Whether the server will report the grant, so that the caller need not poll. */
+  hearsGrants(): boolean {
+    return !this.isMoving && !!this.master?.notices.hearsGrants(this.slot);
   }
 
   /** The end of a lease that was requested at this time, less a margin for clocks that run at different speeds. */
@@ -58,31 +93,38 @@ export class Claim {
     if (!this.inDoubt) for (const key of this.keys) this.owner.keys.delete(key);
   }
 
+  forget(): void {
+    forgetAtExit(this);
+    this.link.audience.delete(this);
+    if (this.link.audience.all.size === 0) this.link.onEmpty();
+  }
+
   /** Sends the farewell. Returns whether the owner held the lock, or undefined if that is unknown. */
   async end(): Promise<boolean | undefined> {
     this.alarm.detach();
-    this.stopListening();
+    this.wake = this.interrupt = ignore;
+    const end = now() + CANCEL_MS;
+    let unanswered = false;
     try {
-      return await this.deliver();
+      for (let command; now() < end && !this.link.hasEnded && (command = this.farewell()); await sleep(POLL_MS)) {
+        try {
+          const held = Number(await this.sendFarewell(command)) === 1;
+          return unanswered ? undefined : held;
+        } catch (error) {
+          if (hasCode(error, 'WRONGTYPE')) return false;
+          // A program that has closed its client is about to exit, and then sends the farewell.
+          if (!this.link.isTemporary(error) && !this.link.isClosed()) throw error;
+          unanswered ||= mayHaveRun(error);
+        }
+      }
     } finally {
       this.forget();
     }
   }
 
-  private async deliver(): Promise<boolean | undefined> {
-    const end = now() + CANCEL_MS;
-    let unanswered = false;
-    for (let command = this.farewell(); command && now() < end; command = this.farewell()) {
-      try {
-        const held = (await this.link.send(this.keys[0], command)) === 1;
-        return unanswered ? undefined : held;
-      } catch (error) {
-        if (hasCode(error, 'WRONGTYPE')) return false;
-        // A program that has closed its client is about to exit, and then sends the farewell.
-        if (!this.link.isTemporary(error) && !this.link.driver.isClosed()) throw error;
-        unanswered ||= mayHaveRun(error);
-      }
-      await sleep(POLL_MS, undefined, { ref: false });
-    }
+  private sendFarewell(command: Command): Promise<unknown> {
+    // An earlier extension must not overtake the one that shortens the lease.
+    const lane: Lane | undefined = command[0].endsWith('EXTEND') ? ['extensions', this.owner.name] : undefined;
+    return this.link.call(this.slot, (master, asking) => master.send(command, asking, lane));
   }
 }

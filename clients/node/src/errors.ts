@@ -3,7 +3,10 @@ export class LockError extends Error {
   override name = 'LockError';
 }
 
-/** The lock was lost. Stop writing, because somebody else may hold it now. */
+/**
+ * The lock was lost. Stop writing, because somebody else may hold it now. `cause` is the work's own error if it has
+ * thrown one, and otherwise the last error of LOCK.EXTEND, which the message also names.
+ */
 export class LostError extends LockError {
   override name = 'LostError';
 }
@@ -48,6 +51,11 @@ export function mayHaveRun(error: unknown): boolean {
 
 export function isTemporaryRefusal(error: unknown): boolean {
   return TEMPORARY.test(textOf(error));
+}
+
+/** Whether a former master could have sent this error. */
+export function isOutdated(error: unknown): boolean {
+  return /^(NOREPLICAS|READONLY|UNBLOCKED|MASTERDOWN|CLUSTERDOWN) /.test(textOf(error));
 }
 
 export function hasCode(error: unknown, code: string): boolean {

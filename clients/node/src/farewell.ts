@@ -2,9 +2,9 @@
 // would go on without its lock. So a thread sends the commands while the main thread stands still.
 
 import { Worker } from 'node:worker_threads';
-import type { Address, Command, Driver } from './drivers/driver';
+import type { Address, Command } from './drivers/driver';
 import { textOf } from './errors';
-import { atExit } from './exit';
+import { ExitWatch } from './exit';
 import { now } from './time';
 
 /** The longest time for which releasing holds anybody up. */
@@ -20,18 +20,27 @@ const COURIER = `
     Atomics.notify(done, 0);
   });`;
 
-type Farewell = () => Command | undefined;
+interface Servers {
+  endpoints(): Address[];
+}
 
-const pending = new Map<Driver, Set<Farewell>>();
+interface Sender {
+  readonly link: Servers;
+  readonly settings: { handleSignals?: boolean | undefined };
+  farewell(): Command | undefined;
+}
 
-/** Sends a command at the end of the process, unless the returned function is called first. */
-export function sendAtExit(driver: Driver, farewell: Farewell): () => void {
-  atExit(sendAll);
-  const farewells = pending.get(driver) ?? new Set();
-  pending.set(driver, farewells.add(farewell));
-  return () => {
-    if (farewells.delete(farewell) && farewells.size === 0) pending.delete(driver);
-  };
+const pending = new Set<Sender>();
+const watch = new ExitWatch(sendAll);
+
+/** Sends the farewell at the end of the process, unless `forgetAtExit` is called first. */
+export function sendAtExit(sender: Sender): void {
+  pending.add(sender);
+  watch.count(1, sender.settings.handleSignals !== false);
+}
+
+export function forgetAtExit(sender: Sender): void {
+  if (pending.delete(sender)) watch.count(-1, sender.settings.handleSignals !== false);
 }
 
 function encode(command: Command): string {
@@ -46,10 +55,10 @@ function letterTo({ socket, tls, username, password, db }: Address, commands: Co
   return { socket, tls, text: [...login, ...commands].map(encode).join('') + encode(['QUIT']) };
 }
 
-function startCourier([driver, farewells]: [Driver, Set<Farewell>]): Int32Array | undefined {
-  const commands = [...farewells].map((farewell) => farewell()).filter((command) => command !== undefined);
+function startCourier(servers: Servers): Int32Array | undefined {
+  const commands = [...pending].map((it) => it.link === servers && it.farewell()).filter((command) => !!command);
   // Each master of a cluster gets all commands, and refuses those for the slots of others.
-  const letters = driver.addresses().map((address) => letterTo(address, commands));
+  const letters = servers.endpoints().map((address) => letterTo(address, commands));
   if (commands.length === 0 || letters.length === 0) return;
   const done = new Int32Array(new SharedArrayBuffer(4));
   try {
@@ -62,7 +71,9 @@ function startCourier([driver, farewells]: [Driver, Set<Farewell>]): Int32Array 
 
 function sendAll(): void {
   const end = now() + RELEASE_MS;
-  for (const done of [...pending].map(startCourier)) {
+  const couriers = [...new Set([...pending].map(({ link }) => link))].map(startCourier);
+  pending.clear();
+  for (const done of couriers) {
     if (done) Atomics.wait(done, 0, 0, end - now());
   }
 }

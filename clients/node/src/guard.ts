@@ -1,6 +1,12 @@
 import { exists, getKeyIndexes } from '@ioredis/commands';
+import type { Command } from './drivers/driver';
 import { hasCode, LostError } from './errors';
 import type { Link } from './link';
+import { sleep } from './time';
+
+/** A cluster refuses commands for a moment while a slot moves. They have not run, so they can be repeated. */
+const MAX_TRIES = 16;
+const PAUSE_MS = 100;
 
 /** A write command, such as `'SET', 'guest', 'alice'`. */
 export type Write = [command: string, ...args: (string | number | Buffer)[]];
@@ -19,9 +25,14 @@ export async function guard(link: Link, key: string, token: number, [name, ...ar
     throw new TypeError('guard needs the name of a command, followed by strings, numbers or Buffers');
   }
   const prefixed = withPrefix(link.driver.prefix, name.toLowerCase(), words);
-  try {
-    return await link.call(key, ['LOCK.GUARD', key, String(token), name, ...prefixed]);
-  } catch (cause) {
-    throw hasCode(cause, 'STALE') ? new LostError(`lock ${key}: lost, so ${name} did not run`, { cause }) : cause;
+  const command: Command = ['LOCK.GUARD', key, String(token), name, ...prefixed];
+  for (let tries = 1; ; tries++) {
+    try {
+      return await link.call(link.slotOf(key), (master, asking) => master.send(command, asking));
+    } catch (cause) {
+      if (hasCode(cause, 'STALE')) throw new LostError(`lock ${key}: lost, so ${name} did not run`, { cause });
+      if (tries === MAX_TRIES || !(hasCode(cause, 'TRYAGAIN') || hasCode(cause, 'CLUSTERDOWN'))) throw cause;
+    }
+    await sleep(PAUSE_MS);
   }
 }

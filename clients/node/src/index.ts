@@ -1,6 +1,7 @@
 export type { RedisClient } from './drivers';
 export { DeadlockError, LockError, LostError, NestedError, QuarantineError, TakenError } from './errors';
 export type { Hold } from './hold';
-export { Locks, type Work } from './locks';
+export { type Locker, Locks, type Work } from './locks';
+export { MemoryLocks } from './memory';
 export type { Keys, Options } from './options';
 export type { LockSignal } from './signal';

@@ -1,44 +1,91 @@
-import type { Connection, Driver } from './drivers/driver';
-import { hasCode, isRefusal } from './errors';
-import { within } from './time';
+import type { Connection } from './drivers/driver';
+import { afterReading, ignore, now, Silence, Timer } from './time';
 
-/** A connection that is silent for this long counts as dead. */
+/** A connection that is silent for this long is checked. If it owes an answer, it counts as dead. */
 export const SILENCE_MS = 3000;
+
+export interface LineEvents {
+  /** The line has been unused for SILENCE_MS. It is checked next, unless this call ends it. */
+  onIdle(line: Line): void;
+  /** The line takes no more commands. */
+  onEnd(line: Line, hasFailed: boolean): void;
+  onClose(line: Line): void;
+}
 
 /** One of the package's own connections, from its opening to its first failure. */
 export class Line {
-  private readonly end = new AbortController();
-  private readonly opened: Promise<Connection>;
+  readonly since = now();
+  readonly opened: Promise<void>;
+  isOpen = false;
+  /** The number of commands without an answer. */
+  pending = 0;
   private connection?: Connection;
+  private isRetired = false;
+  private failure?: Error;
+  private failOpening: (reason: Error) => void = ignore;
+  /** A backlog is no silence, so each answer counts, and not the age of a command. */
+  private silentSince = this.since;
+  private readonly timer = new Timer(afterReading(() => this.check())).set(this.since + SILENCE_MS);
 
-  constructor(driver: Driver, private readonly onEnd: () => void) {
-    this.opened = within(SILENCE_MS, this.open(driver), this.end.signal);
-    this.opened.catch(this.close);
+  constructor(connection: Promise<Connection>, private readonly events: LineEvents) {
+    this.opened = new Promise((resolve, reject) => {
+      this.failOpening = reject;
+      this.open(connection).then(resolve, this.close);
+    });
+    this.opened.catch(ignore);
   }
 
   async use<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
+    if (this.pending++ === 0) this.silentSince = now();
     try {
-      return await within(SILENCE_MS, request(await this.opened));
+      if (!this.isOpen) await this.opened;
+      return await request(this.connection as Connection);
     } catch (error) {
-      // A new connection may find the new master.
-      if (!isRefusal(error) || hasCode(error, 'READONLY')) this.close(error);
-      throw error;
+      throw this.failure ?? error;
+    } finally {
+      this.silentSince = now();
+      if (--this.pending === 0 && this.isRetired) this.close();
     }
   }
 
-  readonly close = (reason: unknown = new Error('the connection has closed')): void => {
-    if (this.end.signal.aborted) return;
-    this.end.abort(reason);
+  /** Closes the connection when its commands have their answers. */
+  retire(): void {
+    this.leave(false);
+    if (this.pending === 0) this.close();
+  }
+
+  readonly close = (reason?: Error): void => {
+    if (this.failure) return;
+    this.failure = reason ?? new Error('the connection has closed');
+    this.failOpening(this.failure);
+    this.timer.stop();
     // The client library may be in the middle of reporting an error.
     queueMicrotask(() => this.connection?.close());
-    this.onEnd();
+    this.leave(reason !== undefined);
+    this.events.onClose(this);
   };
 
-  private async open(driver: Driver): Promise<Connection> {
-    const connection = await driver.duplicate();
-    this.end.signal.throwIfAborted();
+  private leave(hasFailed: boolean): void {
+    if (this.isRetired) return;
+    this.isRetired = true;
+    this.events.onEnd(this, hasFailed);
+  }
+
+  private async open(prepared: Promise<Connection>): Promise<void> {
+    const connection = await prepared;
+    if (this.failure) return connection.close();
     this.connection = connection;
     await connection.open(this.close);
-    return connection;
+    this.silentSince = now();
+    this.isOpen = true;
+  }
+
+  private check(): void {
+    if (now() >= this.silentSince + SILENCE_MS) {
+      if (this.pending > 0 || !this.isOpen) this.close(new Silence());
+      else this.events.onIdle(this);
+      if (!this.failure) this.use((connection) => connection.send(['ping'])).catch(ignore);
+    }
+    if (!this.failure) this.timer.set(this.silentSince + SILENCE_MS);
   }
 }

@@ -1,3 +1,4 @@
+import { parse } from 'node:path';
 import { inspect } from 'node:util';
 
 /** One key, or up to 64 keys that are locked in one step. */
@@ -15,17 +16,20 @@ export interface Options {
   limit?: number | undefined;
   /** Keeps the key locked for this long after the lease has expired. */
   cooldown?: number | undefined;
-  /** Is part of the owner that LOCK.INFO shows. */
+  /** Is part of the owner that LOCK.INFO shows. The default is the name of the program's file. */
   name?: string | undefined;
   /** Keeps the lock for this long after the grant, even if the work ends, fails or crashes earlier. */
   atLeast?: number | undefined;
   /** Cancels the wait, and aborts the signal of the work. */
   signal?: AbortSignal | undefined;
+  /** With false, the package does not listen for SIGTERM and SIGINT to free this lock. */
+  handleSignals?: boolean | undefined;
 }
 
 export type Settings = Options & { ttl: number; wait: number; cooldown: number; name: string; atLeast: number };
 
-export const DEFAULTS: Settings = { ttl: 30_000, wait: Infinity, cooldown: 0, name: '', atLeast: 0 };
+const { name } = parse(process.argv[1] ?? 'node');
+export const DEFAULTS: Settings = { ttl: 30_000, wait: Infinity, cooldown: 0, name, atLeast: 0 };
 
 type Rule = [expected: string, accepts: (value: unknown) => boolean];
 
@@ -33,29 +37,33 @@ function whole(least: number): Rule {
   return [`a whole number of at least ${least}`, (value) => Number.isSafeInteger(value) && Number(value) >= least];
 }
 
+const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean'];
+
 const RULES: Record<keyof Options, Rule> = {
   ttl: whole(10), // The safety margin would leave next to nothing of a shorter lease.
   wait: ['a number of at least 0', (value) => typeof value === 'number' && value >= 0],
-  shared: ['true or false', (value) => typeof value === 'boolean'],
+  shared: FLAG,
   limit: whole(1),
   cooldown: whole(0),
   name: ['a string', (value) => typeof value === 'string'],
   atLeast: whole(0),
   signal: ['an AbortSignal', (value) => value instanceof AbortSignal],
+  handleSignals: FLAG,
 };
 
 /** Checks the options, and fills in the defaults. */
 export function settingsOf(options: Options, defaults: Settings): Settings {
   if (typeof options !== 'object' || options === null) throw new TypeError('the options must be an object');
-  const given = Object.entries(options).filter(([, value]) => value !== undefined);
-  for (const [name, value] of given) {
+  const settings = { ...defaults };
+  for (const [name, value] of Object.entries(options) as [string, unknown][]) {
+    if (value === undefined) continue;
     if (!Object.hasOwn(RULES, name)) {
       throw new TypeError(`unknown option ${name}: the options are ${Object.keys(RULES).join(', ')}`);
     }
     const [expected, accepts] = RULES[name as keyof Options];
     if (!accepts(value)) throw new TypeError(`${name} must be ${expected}, not ${inspect(value)}`);
+    (settings as Record<string, unknown>)[name] = value;
   }
-  const settings = { ...defaults, ...Object.fromEntries(given) };
   if (settings.shared && settings.limit) throw new TypeError('use either shared or limit');
   return settings;
 }
@@ -63,6 +71,7 @@ export function settingsOf(options: Options, defaults: Settings): Settings {
 export type KeyList = readonly [string, ...string[]];
 
 export function listOf(keys: Keys, prefix: string): KeyList {
+  if (typeof keys === 'string') return [prefix + keys];
   const list = [...new Set([keys].flat())];
   if (list.length < 1 || list.length > 64 || list.some((key) => typeof key !== 'string')) {
     throw new TypeError('keys must be a string, or an array of 1 to 64 strings');

@@ -1,8 +1,12 @@
-import { randomBytes } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 
+let host: string | undefined;
+
 export function uniqueName(name: string): string {
-  return [hostname().slice(0, 100), process.pid, name.slice(0, 100), randomBytes(9).toString('base64url')].join(':');
+  host ??= hostname().slice(0, 100);
+  const random = randomUUID(); // Node makes these in batches. Both ends are random.
+  return `${host}:${process.pid}:${name.slice(0, 100)}:${random.slice(0, 8)}${random.slice(-8)}`;
 }
 
 /** A unit of work: a lock and the locks that are nested in it. */

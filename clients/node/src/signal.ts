@@ -1,46 +1,96 @@
+import { AsyncResource } from 'node:async_hooks';
 import { setMaxListeners } from 'node:events';
-import { ignore } from './time';
+import { ignore, type Watch } from './time';
 
 /** Aborts when the work must stop. `error` is the name that redlock 5 uses for `reason`. */
 export type LockSignal = AbortSignal & { readonly error: Error | undefined };
 
-/** Controls a signal that follows its parents, and that is up to date even if no timer has run. */
+/** Any number of requests may share a signal. They also share one listener, because Node warns about many. */
+const followers = new WeakMap<AbortSignal, Set<Alarm>>();
+
+function tellFollowers(this: AbortSignal): void {
+  for (const alarm of followers.get(this) ?? []) alarm.abort(this.reason);
+}
+
+const ALARM = Symbol('alarm');
+
+function fresh(name: keyof AbortSignal): PropertyDescriptor {
+  return {
+    get(this: AbortSignal & { [ALARM]: Alarm }): unknown {
+      this[ALARM].update();
+      return Reflect.get(AbortSignal.prototype, name, this);
+    },
+  };
+}
+
+/** The prototype of signals that are up to date even if no timer has run. */
+const FRESH = Object.create(AbortSignal.prototype, {
+  aborted: fresh('aborted'),
+  reason: fresh('reason'),
+  error: fresh('reason'),
+  throwIfAborted: fresh('throwIfAborted'),
+}) as object;
+
+/** Tells a wait or the work to stop, and follows the signals of its parents. */
 export class Alarm {
-  private readonly controller = new AbortController();
-  readonly signal = this.controller.signal as LockSignal;
-  /** Runs whenever the signal is read. */
+  aborted = false;
+  /** Runs whenever the state is read. */
   beforeRead = ignore;
+  private reason: unknown;
+  private controller?: AbortController;
+  private readonly watchers = new Set<(reason: unknown) => void>();
+  /** The listeners of the signal run in the context of the request, and not in that of the shared timer. */
+  private readonly context = new AsyncResource('RedisLock');
 
   constructor(private parents: AbortSignal[]) {
-    const fresh = (name: keyof AbortSignal) => ({
-      get: (): unknown => {
-        this.beforeRead();
-        this.follow();
-        return Reflect.get(AbortSignal.prototype, name, this.signal);
-      },
-    });
-    Object.defineProperties(this.signal, {
-      aborted: fresh('aborted'),
-      reason: fresh('reason'),
-      error: fresh('reason'),
-      throwIfAborted: fresh('throwIfAborted'),
-    });
-    setMaxListeners(Infinity, this.signal, ...parents); // Any number of requests may share a signal.
-    for (const parent of parents) parent.addEventListener('abort', this.follow);
+    for (const parent of parents) {
+      const alarms = followers.get(parent) ?? new Set();
+      if (alarms.size === 0) parent.addEventListener('abort', tellFollowers);
+      followers.set(parent, alarms.add(this));
+    }
+  }
+
+  /** A signal is expensive, so it is made only if somebody needs it. */
+  get signal(): LockSignal {
+    if (!this.controller) {
+      this.controller = new AbortController();
+      const { signal } = this.controller;
+      setMaxListeners(Infinity, signal);
+      Object.setPrototypeOf(Object.assign(signal, { [ALARM]: this }), FRESH);
+      if (this.aborted) this.controller.abort(this.reason);
+    }
+    return this.controller.signal as LockSignal;
+  }
+
+  readonly watch: Watch = (onAbort) => {
+    this.watchers.add(onAbort);
+    return () => this.watchers.delete(onAbort);
+  };
+
+  update(): void {
+    this.beforeRead();
+    for (const parent of this.parents) if (parent.aborted) this.abort(parent.reason);
+  }
+
+  throwIfAborted(): void {
+    this.update();
+    if (this.aborted) throw this.reason;
   }
 
   abort(reason: unknown): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
     this.detach();
-    this.controller.abort(reason);
+    for (const watcher of this.watchers) watcher(reason);
+    this.context.runInAsyncScope(() => this.controller?.abort(reason));
   }
 
   detach(): void {
-    for (const parent of this.parents) parent.removeEventListener('abort', this.follow);
+    for (const parent of this.parents) {
+      const alarms = followers.get(parent);
+      if (alarms?.delete(this) && alarms.size === 0) parent.removeEventListener('abort', tellFollowers);
+    }
     this.parents = [];
   }
-
-  private readonly follow = (): void => {
-    const parent = this.parents.find((signal) => signal.aborted);
-    if (parent) this.abort(parent.reason);
-  };
 }

@@ -5,6 +5,8 @@ export type Library = (typeof LIBRARIES)[number];
 
 export interface Target {
   port: number;
+  /** Further sentinels or servers of a cluster. */
+  others?: number[];
   kind?: 'cluster' | 'sentinel';
   keyPrefix?: string;
   username?: string;
@@ -19,8 +21,8 @@ export function ignore(): void {}
 
 /** Connects with the library's default settings. Loads only that library, so that workers start faster. */
 export async function connect(library: Library, target: Target): Promise<{ client: RedisClient; close: () => void }> {
-  const { port, kind, db, ca, ...common } = target;
-  const nodes = [{ host, port }];
+  const { port, others = [], kind, db, ca, ...common } = target;
+  const nodes = [port, ...others].map((port) => ({ host, port }));
   if (library === 'ioredis') {
     const { Cluster, Redis } = await import('ioredis');
     const place = kind === 'sentinel' ? { sentinels: nodes, name: 'main' } : { host, port };
@@ -34,7 +36,7 @@ export async function connect(library: Library, target: Target): Promise<{ clien
   const { createClient, createCluster, createSentinel } = await import('redis');
   const client = {
     single: () => createClient({ ...common, database: db, socket: ca ? { host, port, ca, tls: true } : nodes[0] }),
-    cluster: () => createCluster({ ...common, rootNodes: [{ socket: { host, port } }] }),
+    cluster: () => createCluster({ ...common, rootNodes: nodes.map((socket) => ({ socket })) }),
     sentinel: () => createSentinel({ name: 'main', sentinelRootNodes: nodes }),
   }[kind ?? 'single']();
   client.on('error', ignore);

@@ -1,40 +1,78 @@
-// The worker of clients/conformance:  node worker.js LIBRARY port=PORT key=KEY [ttl=MS] [wait=MS] [at_least=MS]
+// The worker of clients/conformance:  node worker.js LIBRARY NAME=VALUE...
 
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { Locks } from 'redis-lock-client';
-import { connect, ignore, type Library } from './clients';
+import { connect, ignore, type Library, type Target } from './clients';
 
-const args = new URLSearchParams(process.argv.slice(3).join('&'));
-const number = (name: string) => (args.has(name) ? Number(args.get(name)) : undefined);
-const lines = createInterface(process.stdin)[Symbol.asyncIterator]();
-const read = async () => String((await lines.next()).value ?? 'done');
+type Fields = Partial<Record<string, string>>;
+
+const fieldsOf = (words: string[]) => Object.fromEntries(words.map((word) => word.split(/=(.*)/))) as Fields;
+const number = (text?: string) => (text === undefined ? undefined : Number(text));
+const kindOf = (error: Error) => /^(lost|taken|quarantine|deadlock|nested)/.exec(error.name.toLowerCase())?.[0];
 
 function outcome(call: Promise<unknown>): Promise<string> {
-  const kind = (error: Error) => /^(lost|taken|quarantine|deadlock|nested)/.exec(error.name.toLowerCase())?.[0];
-  return call.then(() => 'ok', (error: Error) => `${kind(error) ?? 'error'} ${error.message}`);
+  return call.then(() => 'ok', (error: Error) => `${kindOf(error) ?? 'error'} ${error.message}`);
 }
 
-async function work(locks: Locks, signal: AbortSignal, token: number): Promise<void> {
-  console.log(`held ${token}`);
-  const stopped = once(signal, 'abort').then(() => 'stopped');
-  for (;;) {
-    const line = await Promise.race([stopped, read()]);
-    if (line === 'stopped') return console.log(line);
-    if (line === 'done') return;
-    if (line === 'exit') process.exit();
-    console.log('inner', await outcome(locks.using(line.replace('lock ', ''), ignore)));
+async function crowd(locks: Locks, { callers, turns = '1', key = '', log, cancel }: Fields): Promise<void> {
+  const counts = { ok: 0, taken: 0, lost: 0, cancelled: 0, error: 0 };
+  async function turn(name: string): Promise<void> {
+    const signal = cancel ? AbortSignal.timeout(Math.round(Math.random() * Number(cancel))) : undefined;
+    try {
+      await locks.using(name, { signal }, (_, token) => log && locks.guard(name, token, 'RPUSH', log, token));
+      counts.ok++;
+    } catch (error) {
+      const kind = error === signal?.reason ? 'cancelled' : kindOf(error as Error);
+      if (kind === 'cancelled' || kind === 'taken' || kind === 'lost') counts[kind]++;
+      else if (counts.error++ === 0) console.error(error);
+    }
   }
+  await Promise.all(Array.from({ length: Number(callers) }, async (_, caller) => {
+    for (let done = 0; done < Number(turns); done++) await turn(key.replaceAll('#', String(caller)));
+  }));
+  console.log('crowd', Object.entries(counts).map((entry) => entry.join('=')).join(' '));
 }
 
 async function main(): Promise<void> {
-  const { client, close } = await connect(process.argv[2] as Library, { port: Number(args.get('port')) });
+  const { setup, ports = '', key = '', ttl, wait, at_least, shared } = fieldsOf(process.argv.slice(3));
+  const [port = 0, ...others] = ports.split(',').map(Number);
+  const kind = setup === 'single' ? undefined : (setup as Target['kind']);
+  const { client, close } = await connect(process.argv[2] as Library, { port, others, kind });
   const locks = new Locks(client);
-  const options = { ttl: number('ttl'), wait: number('wait'), atLeast: number('at_least') };
+  const forWork: string[][] = [];
+  const input = createInterface(process.stdin);
+  let staysOpen = false;
+
+  async function work(signal: AbortSignal, token: number): Promise<void> {
+    console.log(`held ${token}`);
+    for (;;) {
+      if (forWork.length === 0) await once(input, 'line', { signal }).catch(ignore);
+      if (signal.aborted) return console.log('stopped');
+      const [verb, name = '', ...rest] = forWork.shift() ?? [];
+      if (verb === 'done') return;
+      if (verb === 'exit') process.exit();
+      if (verb === 'lock') console.log('inner', await outcome(locks.using(name, { shared: rest.length > 0 }, ignore)));
+      if (verb === 'guard') console.log('guarded', await outcome(locks.guard(key, token, name, ...rest)));
+    }
+  }
+
+  async function go(): Promise<void> {
+    const options = { ttl: number(ttl), wait: number(wait), atLeast: number(at_least), shared: shared === '1' };
+    console.log('result', await outcome(locks.using(key, options, work)));
+    if (!staysOpen) input.close();
+  }
+
+  input.on('line', (line) => {
+    const words = line.split(' ');
+    staysOpen ||= line === 'close';
+    if (line === 'go') void go();
+    else if (line === 'close') void locks.close().then(() => console.log('closed'));
+    else if (words[0] === 'crowd') void crowd(locks, fieldsOf(words.slice(1)));
+    else forWork.push(words);
+  });
   console.log('ready');
-  await read();
-  const done = locks.using(String(args.get('key')), options, (...hold) => work(locks, ...hold));
-  console.log('result', await outcome(done));
+  await once(input, 'close');
   close();
   process.stdin.destroy();
 }

@@ -10,31 +10,43 @@ export interface Address {
   db?: number;
 }
 
-/** A connection to one server. It never reconnects, and never repeats a command. */
+/** A connection to one server. It never reconnects, never repeats a command, and does not keep the process alive. */
 export interface Connection {
-  open(onBreak: (error: unknown) => void): Promise<unknown>;
+  open(onBreak: (error: Error) => void): Promise<unknown>;
   send(command: Command): Promise<unknown>;
   subscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
+  /** Adds a channel to the subscription. The connection breaks if its slot moves. */
+  subscribeToShard(channel: string): Promise<unknown>;
+  endpoint?(): Address;
   close(): void;
+}
+
+/** What the user's client knows about a cluster. Servers are named `host:port`. */
+export interface Cluster {
+  /** Waits until the client knows the slots. */
+  discover(): Promise<unknown>;
+  ownerOf(slot: number): string | undefined;
+  nodes(): string[];
+  /** The client's name for the server in a redirection. */
+  translate(address: string): string;
 }
 
 /** What the package needs from the user's client. */
 export interface Driver {
-  readonly cluster: boolean;
+  readonly cluster?: Cluster | undefined;
   readonly prefix: string;
+  /** These are called when the client closes, or moves to another master. */
+  readonly watchers: Set<() => void>;
   isClosed(): boolean;
-  /** Calls back when the client closes, or moves to another master. */
-  onChange(callback: () => void): void;
-  /** Sends a command with the user's client to the server of a cluster that has the key. Adds no prefix. */
-  send(key: string, command: Command): Promise<unknown>;
-  /** Prepares a connection to the master, or to any master of a cluster. */
-  duplicate(): Promise<Connection>;
-  /** The masters that were last in use. They stay known after the client has closed. */
-  addresses(): Address[];
+  /** Prepares a connection to the master, or to this server of a cluster. */
+  duplicate(address: string): Promise<Connection>;
 }
 
-export function anyOf<T>(servers: T[]): T {
-  const server = servers[Math.floor(Math.random() * servers.length)];
-  if (!server) throw new Error('no server of the cluster is known');
-  return server;
+export function anyOf<T>(servers: T[]): T | undefined {
+  return servers[Math.floor(Math.random() * servers.length)];
+}
+
+export function placeOf(address: string): { host: string; port: number } {
+  const colon = address.lastIndexOf(':');
+  return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
 }

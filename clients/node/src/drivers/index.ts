@@ -8,10 +8,22 @@ export interface RedisClient {
   sendCommand(...args: never[]): unknown;
 }
 
+/** All `Locks` of a client share its driver, so that the client gets its listeners only once. */
+const drivers = new WeakMap<RedisClient, Driver>();
+
 export function driverOf(client: RedisClient): Driver {
+  const driver = drivers.get(client) ?? newDriver(client);
+  drivers.set(client, driver);
+  return driver;
+}
+
+function newDriver(client: RedisClient): Driver {
   if (typeof client?.duplicate === 'function') {
-    if ('status' in client) return ioredisDriver(client as unknown as IoRedis);
-    if ('isOpen' in client) return nodeRedisDriver(client as unknown as NodeRedis);
+    if ('status' in client && 'isCluster' in client) return ioredisDriver(client as unknown as IoRedis);
+    if ('isOpen' in client && 'destroy' in client) return nodeRedisDriver(client as unknown as NodeRedis);
+    if ('status' in client || 'isOpen' in client) {
+      throw new TypeError('Locks needs version 5 or newer of ioredis or node-redis. For tests, use MemoryLocks');
+    }
   }
   throw new TypeError('Locks needs one client of ioredis or node-redis, and not an array, a pool or a promise');
 }

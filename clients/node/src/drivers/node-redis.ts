@@ -1,76 +1,112 @@
 import type { EventEmitter } from 'node:events';
-import { type Address, anyOf, type Command, type Connection, type Driver } from './driver';
+import { type Address, type Cluster, type Command, type Connection, type Driver, placeOf } from './driver';
 
 // The parts of node-redis that are used here. Its own types would make users of ioredis install it.
 interface Base extends EventEmitter {
   isOpen: boolean;
-  _keyPrefix?: string | Buffer;
 }
 
+type Prefix = string | Buffer;
+
 interface Single extends Base {
-  options?: Pick<Address, 'username' | 'password'> & { database?: number; socket?: { tls?: boolean } };
+  options?: Pick<Address, 'username' | 'password'> & { database?: number; keyPrefix?: Prefix; socket?: { tls?: boolean } };
   duplicate(options: object): Single;
   connect(): Promise<unknown>;
+  unref(): void;
   destroy(): void;
   sendCommand(command: Command): Promise<unknown>;
   subscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
+  sSubscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
 }
 
-interface Cluster extends Base {
-  masters: { client?: Single }[];
-  sendCommand(key: string, readonly: false, command: Command): Promise<unknown>;
+interface Node {
+  address: string;
+  client?: Single;
 }
 
-interface Sentinel extends Base {
+/** A client for a cluster or for Sentinel has no public way to its prefix. */
+interface Group extends Base {
+  _keyPrefix?: Prefix;
+}
+
+interface ClusterClient extends Group {
+  slots: ({ master: Node } | undefined)[];
+  nodeByAddress: Map<string, Node>;
+  nodeClient(node: Node): Promise<Single>;
+}
+
+interface Sentinel extends Group {
   getMasterNode: unknown;
   /** The only way to the options of the master's connection. */
   _execute<T>(readonly: false, use: (master: Single) => Promise<T>): Promise<T>;
 }
 
-export type NodeRedis = Single | Cluster | Sentinel;
+export type NodeRedis = Single | ClusterClient | Sentinel;
 
-function addressOf({ options }: Single): Address {
-  const { socket, username, password, database: db } = options ?? {};
-  return { socket: { port: 6379, ...socket, reconnectStrategy: false }, tls: !!socket?.tls, username, password, db };
-}
-
-function connectionLike(client: Single): Connection {
-  const socket = { ...client.options?.socket, reconnectStrategy: false, socketTimeout: undefined };
-  const copy = client.duplicate({ socket, clientSideCache: undefined, commandOptions: {} });
+function connectionLike(client: Single, place?: object): Connection {
+  const { username, password, database: db, socket: options } = client.options ?? {};
+  const socket = { ...options, ...place, reconnectStrategy: false, socketTimeout: undefined };
+  const end = new AbortController(); // destroy() leaves a socket alone while it connects.
+  const copy = client.duplicate({
+    socket: { ...socket, signal: end.signal },
+    keyPrefix: undefined,
+    clientSideCache: undefined,
+    commandsQueueMaxLength: undefined,
+    commandOptions: { timeout: undefined },
+  });
+  let deliver: (text: string) => void;
   return {
-    open: (onBreak) => copy.on('error', onBreak).connect(),
+    open(onBreak) {
+      copy.on('error', onBreak).on('sharded-channel-moved', () => onBreak(new Error('a slot has moved'))).unref();
+      return copy.connect();
+    },
     send: (command) => copy.sendCommand(command),
-    subscribe: (channel, onMessage) => copy.subscribe(channel, onMessage),
+    subscribe: (channel, onMessage) => copy.subscribe(channel, (deliver = onMessage)),
+    subscribeToShard: (channel) => copy.sSubscribe(channel, deliver),
+    endpoint: () => ({ socket: { port: 6379, ...socket }, tls: !!socket.tls, username, password, db }),
     close() {
-      if (copy.isOpen) copy.destroy();
+      try {
+        copy.destroy(); // Also after a failure, so that a provider of credentials forgets the connection.
+      } catch {
+        // It was closed already.
+      }
+      end.abort();
     },
   };
 }
 
-const mastersOf = (cluster: Cluster): Single[] => cluster.masters.flatMap((master) => master.client ?? []);
+function clusterOf(client: ClusterClient): Cluster {
+  return {
+    discover: () => Promise.resolve(), // connect() has done that.
+    ownerOf: (slot) => client.slots[slot]?.master.address,
+    nodes: () => [...client.nodeByAddress.keys()],
+    translate: (address) => address,
+  };
+}
+
+async function connectionToNode(client: ClusterClient, address: string): Promise<Connection> {
+  const known = client.nodeByAddress.get(address);
+  // A new server has the same options as the others.
+  const node = known ?? [...client.nodeByAddress.values()][0];
+  if (!node) throw new Error('no server of the cluster is known');
+  return connectionLike(node.client ?? (await client.nodeClient(node)), known ? undefined : placeOf(address));
+}
 
 export function nodeRedisDriver(client: NodeRedis): Driver {
-  let masters: Single[] = [];
+  const watchers = new Set<() => void>();
+  const onChange = () => watchers.forEach((watcher) => watcher());
+  for (const event of ['end', 'disconnect', 'terminated']) client.on(event, onChange);
+  client.on('topology-change', ({ type }: { type: string }) => type === 'MASTER_CHANGE' && onChange());
+  const isGroup = 'nodeByAddress' in client || 'getMasterNode' in client;
   return {
-    cluster: 'masters' in client,
-    prefix: String(client._keyPrefix ?? ''),
+    cluster: 'nodeByAddress' in client ? clusterOf(client) : undefined,
+    prefix: String((isGroup ? client._keyPrefix : client.options?.keyPrefix) ?? ''),
+    watchers,
     isClosed: () => !client.isOpen,
-    onChange(callback) {
-      for (const event of ['end', 'disconnect', 'terminated']) client.on(event, callback);
-      client.on('topology-change', ({ type }: { type: string }) => type === 'MASTER_CHANGE' && callback());
-    },
-    addresses: () => masters.map(addressOf),
-    async send(key, command) {
-      const cluster = client as Cluster;
-      const reply = await cluster.sendCommand(key, false, command);
-      masters = mastersOf(cluster);
-      return reply;
-    },
-    async duplicate() {
-      if ('masters' in client) return connectionLike(anyOf(mastersOf(client)));
-      const master = 'getMasterNode' in client ? await client._execute(false, (one) => Promise.resolve(one)) : client;
-      masters = [master];
-      return connectionLike(master);
+    async duplicate(address) {
+      if ('nodeByAddress' in client) return connectionToNode(client, address);
+      if (!('getMasterNode' in client)) return connectionLike(client);
+      return connectionLike(await client._execute(false, (master) => Promise.resolve(master)));
     },
   };
 }

@@ -1,0 +1,46 @@
+/** A wait or a hold, as the connections see it. */
+export interface Listener {
+  readonly owner: { readonly name: string };
+  readonly keys: readonly string[];
+  /** The slot of the keys in a cluster. */
+  readonly slot: number | undefined;
+  /** The address of the master that got the latest command. */
+  readonly address: string | undefined;
+  /** Makes it ask the server again. */
+  wake(): void;
+  /** Ends the wait with an error, or the hold with a loss. */
+  interrupt(reason: string): void;
+  /** Gives up freeing the lock at the end of the process. */
+  forget(): void;
+}
+
+/** All waits and holds of one `Locks`, and what the server does not offer them. */
+export class Audience {
+  readonly all = new Set<Listener>();
+  /** The user may not use the channels. */
+  lacksChannels = false;
+  lacksShardChannels = false;
+  /** Older modules know NOTIFY only with QUEUE. */
+  lacksLossReports = false;
+  private readonly byOwner = new Map<string, Set<Listener>>();
+
+  add(listener: Listener): void {
+    const { name } = listener.owner;
+    this.all.add(listener);
+    this.byOwner.set(name, (this.byOwner.get(name) ?? new Set<Listener>()).add(listener));
+  }
+
+  delete(listener: Listener): void {
+    const listeners = this.byOwner.get(listener.owner.name);
+    this.all.delete(listener);
+    if (listeners?.delete(listener) && listeners.size === 0) this.byOwner.delete(listener.owner.name);
+  }
+
+  at(address: string): Listener[] {
+    return [...this.all].filter((listener) => listener.address === address);
+  }
+
+  readonly wake = (owner: string): void => {
+    for (const listener of this.byOwner.get(owner) ?? []) listener.wake();
+  };
+}
