@@ -1,6 +1,5 @@
 import { constants } from 'node:os';
-import { setImmediate } from 'node:timers';
-import { now } from './time';
+import { afterReading, now } from './time';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 /** Marks the listeners of all copies of this package. Otherwise, each would take the other's for the program's. */
@@ -33,7 +32,7 @@ export class ExitWatch {
   /** Node drops a pending signal when its last listener goes. So they go just after the event loop has looked. */
   private leave(since: number, turns: number): void {
     this.isLeaving = true;
-    setImmediate(() => {
+    afterReading(() => {
       this.isLeaving = false;
       if (!this.hasSpareListeners()) return;
       // The limit grows, so that a slow machine gets there too.

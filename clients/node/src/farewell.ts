@@ -9,16 +9,17 @@ import { now } from './time';
 
 /** The longest time for which releasing holds anybody up. */
 export const RELEASE_MS = 500;
+/** On a busy machine, the start of a thread can take longer than that. */
+const START_MS = 3000;
 
 // A string survives bundlers, which would miss a file of its own.
 const COURIER = `
-  const { letters, done } = require('node:worker_threads').workerData;
+  const { letters, steps } = require('node:worker_threads').workerData;
+  const step = () => (Atomics.add(steps, 0, 1), Atomics.notify(steps, 0));
   Promise.allSettled(letters.map(({ socket, tls, text }) => new Promise((resolve) => {
     require(tls ? 'node:tls' : 'node:net').connect(socket).on('error', resolve).on('end', resolve).resume().write(text);
-  }))).then(() => {
-    Atomics.store(done, 0, 1);
-    Atomics.notify(done, 0);
-  });`;
+  }))).then(step);
+  step();`;
 
 interface Servers {
   endpoints(): Address[];
@@ -55,25 +56,26 @@ function letterTo({ socket, tls, username, password, db }: Address, commands: Co
   return { socket, tls, text: [...login, ...commands].map(encode).join('') + encode(['QUIT']) };
 }
 
+/** Returns a counter, which becomes 1 when the thread has started, and 2 when it is done. */
 function startCourier(servers: Servers): Int32Array | undefined {
   const commands = [...pending].map((it) => it.link === servers && it.farewell()).filter((command) => !!command);
   // Each master of a cluster gets all commands, and refuses those for the slots of others.
   const letters = servers.endpoints().map((address) => letterTo(address, commands));
   if (commands.length === 0 || letters.length === 0) return;
-  const done = new Int32Array(new SharedArrayBuffer(4));
+  const steps = new Int32Array(new SharedArrayBuffer(4));
   try {
-    new Worker(COURIER, { eval: true, execArgv: [], env: {}, workerData: { letters, done } });
-    return done;
+    new Worker(COURIER, { eval: true, execArgv: [], env: {}, workerData: { letters, steps } });
+    return steps;
   } catch (error) {
     console.error(`redis-lock: the locks of this process stay until their leases expire: ${textOf(error)}`);
   }
 }
 
 function sendAll(): void {
-  const end = now() + RELEASE_MS;
-  const couriers = [...new Set([...pending].map(({ link }) => link))].map(startCourier);
+  const couriers = [...new Set([...pending].map(({ link }) => link))].flatMap((link) => startCourier(link) ?? []);
   pending.clear();
-  for (const done of couriers) {
-    if (done) Atomics.wait(done, 0, 0, end - now());
+  for (const [step, ms] of [START_MS, RELEASE_MS].entries()) {
+    const end = now() + ms;
+    for (const steps of couriers) Atomics.wait(steps, 0, step, end - now());
   }
 }

@@ -25,7 +25,7 @@ export class Line {
   private failOpening: (reason: Error) => void = ignore;
   /** A backlog is no silence, so each answer counts, and not the age of a command. */
   private silentSince = this.since;
-  private readonly timer = new Timer(afterReading(() => this.check())).set(this.since + SILENCE_MS);
+  private readonly timer = new Timer(() => afterReading(() => this.check())).set(this.since + SILENCE_MS);
 
   constructor(connection: Promise<Connection>, private readonly events: LineEvents) {
     this.opened = new Promise((resolve, reject) => {

@@ -1,6 +1,8 @@
-// The fake timers of test frameworks replace the global functions, and not these.
 import { performance } from 'node:perf_hooks';
-import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import * as timers from 'node:timers';
+
+// Test frameworks replace these later. A fake timer that is dropped would take all deadlines with it.
+const { clearTimeout, setImmediate, setTimeout } = timers;
 
 /** Node runs a longer timer at once. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
@@ -66,7 +68,7 @@ export class Timer {
     const time = now();
     for (let first; (first = Timer.heap[0]) && first.at <= time; ) {
       first.stop();
-      queueMicrotask(first.callback);
+      void Promise.resolve().then(first.callback);
     }
     Timer.shared = undefined;
     if (Timer.heap[0]) Timer.arm(Timer.heap[0].at);
@@ -74,8 +76,8 @@ export class Timer {
 }
 
 /** After the event loop was blocked, timers run before Node reads an answer that has long arrived. */
-export function afterReading(callback: () => void): () => void {
-  return () => void setImmediate(callback);
+export function afterReading(callback: () => void): void {
+  setImmediate(callback);
 }
 
 export class Silence extends Error {
@@ -94,7 +96,7 @@ export function within<T>(ms: number, answer: Promise<T>, watch?: Watch): Promis
       settle(value);
     };
     const fail = end(reject);
-    const timer = new Timer(afterReading(() => fail(new Silence())), true).set(now() + ms);
+    const timer = new Timer(() => afterReading(() => fail(new Silence())), true).set(now() + ms);
     const unwatch = watch?.(fail);
     answer.then(end(resolve), fail);
   });

@@ -1,16 +1,13 @@
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { Locks, LostError } from 'redis-lock-client';
+import { createClient } from 'redis';
+import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
-import { proxyTo } from './proxy';
-import { aborted, eventually, LONG, ROOT, suite, times } from './scene';
-
-const RELEASED = `${ROOT}/target/released/5f66fe7/libredis_lock.so`;
+import { aborted, eventually, LONG, suite, times } from './scene';
 
 suite('connections', {
-  async 'a cluster'(scene) {
+  async 'a cluster with keyPrefix, and a slot that is on its way'(scene) {
     const start = () => scene.server('cluster-enabled yes', 'cluster-port {port2}');
     const [low, high] = [await start(), await start()];
     await low.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 8191);
@@ -21,51 +18,44 @@ suite('connections', {
     }
     const target = { port: low.port, kind: 'cluster', keyPrefix: 'app:' } as const;
     const locks = await scene.locks(target, { ttl: LONG });
-    for (const key of 'abcdefghij') await times(2, () => locks.using(key, ignore));
-    for (const [tag, { redis }] of [['{b}', low], ['{a}', high]] as const) {
-      const hold = await locks.acquire([`${tag}1`, `${tag}2`]);
-      await hold.guard('SET', `${tag}n`, 1);
-      await sleep(100); // Only a message may report the loss, and not the first extension.
-      assert.equal(await redis.del(`app:${tag}n`, `app:${tag}2`), 2);
-      await aborted(hold.signal);
-      await assert.rejects(hold.release(), LostError);
-      assert.doesNotMatch(await redis.info('errorstats'), /MOVED/);
-    }
+    for (const key of ['a', 'b', 'c', '{}', 'é}{']) await times(2, () => locks.using(key, () => sleep(10)));
+    for (const { redis } of [low, high]) assert.doesNotMatch(await redis.info('errorstats'), /MOVED/);
     await assert.rejects(locks.acquire(['{a}', '{b}']), /CROSSSLOT/);
     const program = scene.withLocks(target, `await locks.acquire('{a}'); await locks.acquire('{b}'); close();`);
     assert.equal(await program.ended, 0, program.output);
     assert.deepEqual([await low.redis.dbsize(), await high.redis.dbsize()], [0, 0]);
+
+    const slot = await low.redis.cluster('KEYSLOT', 'b');
+    await high.redis.cluster('SETSLOT', slot, 'IMPORTING', await low.redis.cluster('MYID'));
+    await low.redis.cluster('SETSLOT', slot, 'MIGRATING', await high.redis.cluster('MYID'));
+    await times(3, () => locks.using('{b}', () => sleep(10)));
+    assert.match(await low.redis.info('errorstats'), /ASK/);
   },
 
-  async 'a dead connection is replaced'(scene) {
-    const server = await scene.server();
-    const proxy = await proxyTo(scene, server.port);
-    const locks = await scene.locks({ port: proxy.port });
-    await locks.using('k', ignore);
-    proxy.cut();
-    await locks.using('k', ignore);
-  },
-
-  async 'guard gives up on a dead connection, and then uses a new one'(scene) {
-    const server = await scene.server();
-    const proxy = await proxyTo(scene, server.port);
-    const locks = await scene.locks({ port: proxy.port });
-    const token = await server.take('k');
-    const write = () => locks.guard('k', token, 'SET', 'n', 1);
-    await eventually('a write', () => write().catch(ignore));
-    proxy.cut();
-    await assert.rejects(write(), /does not answer/);
-    await eventually('a write on a new connection', () => write().catch(ignore));
-  },
-
-  async keyPrefix(scene) {
+  async 'keyPrefix, and the order of requests and of guarded commands'(scene) {
     const { port, redis } = await scene.server();
     const locks = await scene.locks({ port, keyPrefix: 'app:' });
-    await locks.using(['a', 'b'], async (_, token) => {
-      await locks.guard('b', token, 'MSET', 'x', 'y', 'y', Buffer.from('x'));
-      assert.equal(await redis.exists('app:a', 'app:b'), 2);
-    });
-    assert.deepEqual(await redis.mget('app:x', 'app:y'), ['y', 'x']);
+    const numbers = Array.from({ length: 50 }, (_, index) => String(index));
+    await locks.using(['a', 'b'], (_, token) => Promise.all(numbers.map((n) => locks.guard('b', token, 'RPUSH', 'x', n))));
+    await Promise.all(numbers.map((n) => locks.using('k', (_, token) => locks.guard('k', token, 'RPUSH', 'y', n))));
+    for (const key of ['app:x', 'app:y']) assert.deepEqual(await redis.lrange(key, 0, -1), numbers);
+  },
+
+  async 'a burst works if the server takes no more connections'(scene) {
+    const { locks } = await scene.simple('maxclients 5');
+    await locks.using('k', ignore);
+    await Promise.all(Array.from({ length: 100 }, (_, key) => locks.using(String(key), ignore)));
+  },
+
+  async 'guard gives up on a frozen server, and then uses a new connection'(scene) {
+    const { server, locks } = await scene.simple();
+    const token = await server.take('k');
+    const write = () => locks.guard('k', token, 'SET', 'n', 1);
+    await write();
+    server.program.child.kill('SIGSTOP');
+    await assert.rejects(write(), /does not answer/);
+    server.program.child.kill('SIGCONT');
+    await write();
   },
 
   async 'a server that has never answered'(scene) {
@@ -85,16 +75,47 @@ suite('connections', {
     await Promise.all([waiter, aborted(hold.signal)]);
   },
 
-  // scripts/released builds that module.
-  ...(existsSync(RELEASED) && {
-    async 'the released module'(scene) {
-      const server = await scene.bareServer(`loadmodule ${RELEASED}`);
-      await (await scene.locks({ port: server.port })).using('k', { wait: 0 }, ignore);
-      const locks = await scene.locks({ port: server.port }, { ttl: 3000 });
-      await Promise.all([locks.using('k', () => sleep(3100)), locks.using('k', ignore)]);
-    },
-  }),
+  async 'close() leaves the lock of work that goes on, and the client'(scene) {
+    const { redis, locks } = await scene.simple();
+    const hold = await locks.acquire('k');
+    await locks.close();
+    await assert.rejects(hold.release(), /LostError: .*closed/);
+    await assert.rejects(locks.acquire('other'), /closed/);
+    await eventually('only the two clients stay', async () => /connected_clients:2\r/.test(await redis.info()));
+    assert.equal(await redis.exists('k'), 1);
+  },
+
+  async 'a try that a demotion ends leaves no hold'(scene) {
+    const { server, redis, locks } = await scene.simple();
+    await redis.config('SET', 'redislock.confirm-grants', 'yes');
+    const caller = locks.using('k', { wait: 0 }, ignore).catch(ignore);
+    await eventually('the reply is withheld', async () => /withheld_replies:1/.test(await redis.info('redislock')));
+    await redis.replicaof(host, server.port);
+    await redis.config('SET', 'redislock.confirm-grants', 'no');
+    await redis.replicaof('NO', 'ONE');
+    await caller;
+    await eventually('the lock is free', async () => !(await redis.exists('k')));
+  },
 });
+
+suite('node-redis', {
+  async 'providers of credentials'(scene) {
+    const { port } = await scene.server('user default on nopass ~* +@all -lock.acquire', 'user app on >pw ~* &* +@all');
+    const login = { username: 'app', password: 'pw' };
+    let subscribers = 0;
+    const subscribe = () => Promise.resolve([login, (subscribers++, { dispose: () => subscribers-- })] as never);
+    for (const credentialsProvider of [
+      { type: 'async-credentials-provider', credentials: () => Promise.resolve(login) },
+      { type: 'streaming-credentials-provider', subscribe, onReAuthenticationError: ignore },
+    ] as const) {
+      const client = await createClient({ socket: { host, port }, credentialsProvider }).connect();
+      scene.cleanups.push(() => client.destroy());
+      await using locks = new Locks(client);
+      await times(2, () => locks.using('k', () => sleep(100)));
+    }
+    await eventually('only the client stays subscribed', () => subscribers === 1);
+  },
+}, ['node-redis']);
 
 suite('Sentinel', {
   async 'a frozen sentinel is skipped'(scene) {

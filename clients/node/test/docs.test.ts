@@ -21,6 +21,12 @@ suite('programs with ioredis', {
     assert.deepEqual(await redis.keys('*'), ['seat:42:guest']);
   },
 
+  async 'the test in the README'(scene) {
+    const page = readFileSync(`${ROOT}/clients/node/README.md`, 'utf8');
+    const program = scene.node(/## Test your code.*?```js\n(.*?)```/s.exec(page)?.[1] ?? 'process.exit(1)');
+    assert.equal(await program.ended, 0, program.output);
+  },
+
   async BullMQ(scene) {
     const server = await scene.server();
     await server.take('account:7');

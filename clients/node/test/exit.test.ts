@@ -6,21 +6,17 @@ import { LONG, Program, type Scene, type Server, suite } from './scene';
 /** Runs the code in a process that holds a lock, and checks how the process ends, and that the lock is then free. */
 async function ends(scene: Scene, code: string, status: unknown, server?: Server, target?: Target): Promise<void> {
   const { port, redis } = server ?? (await scene.server());
-  // Freeing has a time limit, which a busy machine can miss.
-  for (const key of 'abc') {
-    const program = scene.withLocks(target ?? { port }, `
-      const key = '${key}';
-      const hold = await locks.acquire(key);
-      const terminate = () => process.kill(process.pid, 'SIGTERM');
-      ${code}`);
-    assert.equal(await program.ended, status, program.output);
-    if (!(await redis.exists(key))) return;
-  }
-  assert.fail('the lock stays behind');
+  const program = scene.withLocks(target ?? { port }, `
+    const hold = await locks.acquire('k');
+    const terminate = () => (process.kill(process.pid, 'SIGTERM'), setTimeout(() => {}, ${LONG}));
+    ${code}`);
+  assert.equal(await program.ended, status, program.output);
+  assert.equal(await redis.exists('k'), 0);
 }
 
 suite('the end of the process', {
   'the end of the program': (scene) => ends(scene, 'close()', 0),
+  'a client that does not keep the process alive': (scene) => ends(scene, '(client.stream ?? client).unref()', 0),
 
   async 'TLS, a password and a database'(scene) {
     const folder = scene.folder();
@@ -67,26 +63,47 @@ suite('signals and exits', {
     assert.equal(await server.redis.exists('job'), 1);
   },
 
-  async 'atLeast survives a crash'(scene) {
+  async 'exit listeners still have the lock'(scene) {
     const server = await scene.server();
-    const program = scene.withLocks({ port: server.port }, `
-      await locks.acquire('job', { atLeast: ${2 * LONG} });
-      process.kill(process.pid, 'SIGKILL');`);
-    assert.equal(await program.ended, 'SIGKILL', program.output);
-    assert.ok(Number(await server.info('job', 'ttl-ms')) > LONG);
+    const listen = `
+      const { execFileSync } = await import('node:child_process');
+      process.once('exit', () => {
+        process.exitCode = 6 + Number(execFileSync('redis-cli', ['-p', '${server.port}', 'EXISTS', 'k']));
+      });`;
+    await ends(scene, `${listen} setImmediate(() => process.exit())`, 7, server);
+    const late = scene.withLocks({ port: server.port }, `await locks.acquire('k'); ${listen} process.exit()`);
+    assert.equal(await late.ended, 7, late.output);
   },
 
-  async 'exit listeners still have the lock'(scene) {
-    for (const end of ['process.exit()', 'throw new Error()', 'close()']) {
-      const server = await scene.server();
-      await ends(scene, `
-        const { execFileSync } = await import('node:child_process');
-        process.once('exit', () => {
-          process.exitCode = 6 + Number(execFileSync('redis-cli', ['-p', '${server.port}', 'EXISTS', key]));
-        });
-        ${end}`, 7, server);
-    }
+  async 'the process has listeners only while it has locks'(scene) {
+    const { port } = await scene.server();
+    const program = scene.node(`
+      import assert from 'node:assert/strict';
+      import { setTimeout as sleep } from 'node:timers/promises';
+      import { connect } from './clients.js';
+      const { client, close } = await connect('ioredis', { port: ${port} });
+      const state = () => String([process.reallyExit, Reflect.ownKeys(process).length,
+        ['SIGTERM', 'SIGINT', 'exit', 'newListener', 'removeListener'].map((name) => process.listenerCount(name))]);
+      const before = state();
+      const locks = new (await import('redis-lock-client')).Locks(client);
+      assert.equal(state(), before);
+      await locks.using('k', { handleSignals: false }, () => assert.equal(process.listenerCount('SIGTERM'), 0));
+      await locks.using('k', () => assert.equal(process.listenerCount('SIGTERM'), 1));
+      for (let turn = 0; turn < 500 && state() !== before; turn++) await sleep(10);
+      assert.equal(state(), before);
+      close();`);
+    assert.equal(await program.ended, 0, program.output);
   },
+
+  'a signal just after the last lock': (scene) => ends(scene, 'await hold.release(); terminate()', 'SIGTERM'),
+
+  'two copies of the package free their locks': (scene) => ends(scene, `
+    const require = (await import('node:module')).createRequire(process.cwd() + '/');
+    for (const file in require.cache) if (file.includes('/node/dist/')) delete require.cache[file];
+    await hold.release();
+    await locks.acquire('k', { shared: true });
+    await new (require('redis-lock-client').Locks)(client).acquire('k', { shared: true, ttl: ${LONG} });
+    terminate();`, 'SIGTERM'),
 
   async 'a frozen server does not stop the exit'(scene) {
     const server = await scene.server();

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
+import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DeadlockError, Locks, LostError, NestedError, TakenError } from 'redis-lock-client';
+import { DeadlockError, type Locker, Locks, LostError, MemoryLocks, NestedError, TakenError } from 'redis-lock-client';
+import { Timer } from '../dist/time';
 import { ignore } from './clients';
 import { aborted, LONG, suite, times } from './scene';
 
@@ -94,6 +96,25 @@ suite('locks', {
     await assert.rejects(done, LostError);
   },
 
+  async 'a loss keeps the error of the work'(scene) {
+    const { redis, locks } = await scene.simple();
+    const cause = new RangeError();
+    const done = locks.using('k', () => redis.del('k').then(() => Promise.reject(cause)));
+    await assert.rejects(done, { name: 'LostError', cause });
+  },
+
+  async 'a released lock keeps no memory'(scene) {
+    const { port } = await scene.server();
+    const program = scene.withLocks({ port }, `
+      (await import('node:v8')).setFlagsFromString('--expose-gc');
+      const gc = (await import('node:vm')).runInNewContext('gc');
+      const signals = [];
+      for (let n = 0; n < 200; n++) await locks.using('k' + n, (signal) => signals.push(new WeakRef(signal)));
+      await new Promise(setImmediate).then(() => gc());
+      process.exit(signals.filter((signal) => signal.deref()).length);`);
+    assert.ok(Number(await program.ended) < 5 && !program.output, program.output);
+  },
+
   async 'the release finds a loss that was not reported'(scene) {
     const { redis, locks } = await scene.simple('user default on nopass ~* resetchannels +@all');
     await assert.rejects(locks.using('k', () => redis.del('k')), LostError);
@@ -107,6 +128,12 @@ suite('nested locks', {
     const add = () => locks.using('k', async () => redis.set('n', Number(await redis.get('n')) + 1));
     await locks.using('outer', () => times(10, add));
     assert.equal(await redis.get('n'), '10');
+  },
+
+  async 'a limited lock fits into itself until the limit is used up'(scene) {
+    const { locks } = await scene.simple();
+    const inside = (work: () => unknown) => locks.using('k', { limit: 2 }, work);
+    await inside(() => inside(() => assert.rejects(locks.acquire('k', { shared: true }), NestedError)));
   },
 
   async 'a cancelled wait does not bar the key, and atLeast does'(scene) {
@@ -147,4 +174,36 @@ suite('nested locks', {
       await locks.using('k', ignore);
     });
   },
+});
+
+void test('the shared timer keeps deadlines in order, also if some are dropped', async () => {
+  const times = Array.from({ length: 500 }, (_, index) => (index * 263) % 500);
+  const fired: number[] = [];
+  const timers = times.map((time) => new Timer(() => fired.push(time)).set(-500 + time));
+  for (const [index, time] of times.entries()) if (time % 3 === 0) timers[index]?.stop();
+  await new Promise<void>((resolve) => new Timer(resolve, true).set(performance.now() + 20));
+  assert.deepEqual(fired, times.filter((time) => time % 3).sort((a, b) => a - b));
+});
+
+void test('MemoryLocks takes turns, records writes, and loses a lock on request', async () => {
+  await using memory = new MemoryLocks();
+  const locks: Locker = memory;
+  await Promise.all([...'abc'].map((name) => locks.using(['k', name], async (_, token) => {
+    await locks.guard('k', token, 'SET', name, token);
+    await sleep(5);
+    await locks.guard('k', token, 'DEL', name);
+  })));
+  assert.equal(memory.writes.join(' '), 'SET,a,1 DEL,a SET,b,2 DEL,b SET,c,3 DEL,c');
+  const holds = await times(2, () => locks.acquire('k', { limit: 2 }));
+  await assert.rejects(locks.acquire('k', { limit: 2, wait: 0 }), TakenError);
+  const waiter = locks.using('k', { atLeast: LONG }, () => assert.rejects(locks.acquire('k'), NestedError));
+  assert.ok(memory.lose('k'));
+  for (const hold of holds) {
+    assert.ok(hold.signal.aborted);
+    await assert.rejects(locks.guard('k', hold.token, 'DEL', 'n'), LostError);
+    await assert.rejects(hold.release(), LostError);
+  }
+  await waiter;
+  await assert.rejects(locks.acquire('k', { wait: 0 }), TakenError);
+  assert.equal(memory.lose('free'), false);
 });

@@ -89,12 +89,6 @@ export class Server {
     return eventually(`${count} wait for ${key}`, async () => (await this.info(key, 'waiters')) === count);
   }
 
-  /** A new subscription makes holders check their locks, which would hide a missing message. */
-  async settled(): Promise<void> {
-    await eventually('the subscription', async () => (await this.redis.pubsub('CHANNELS')).length);
-    await sleep(100);
-  }
-
   async take(key: string): Promise<number> {
     return Number(await this.redis.call('LOCK.ACQUIRE', key, 'other', LONG));
   }
@@ -106,7 +100,7 @@ export class Server {
 
 // Ports count up, so that no test gets the port of a server that another test has killed.
 let ports = randomInt(1000);
-export const nextPort = (): number => 4000 + (ports++ % 1000) * 2;
+const nextPort = (): number => 4000 + (ports++ % 1000) * 2;
 
 /** Everything that one test starts. */
 export class Scene {
