@@ -48,12 +48,15 @@ export class Claim implements Listener {
   }
 
   command(verb: 'ACQUIRE' | 'EXTEND' | 'RELEASE', ...args: (string | number)[]): Command {
-    const rest = [...this.keys, this.owner.name, ...args.map(String)];
-    return this.keys.length === 1 ? [`LOCK.${verb}`, ...rest] : [`LOCK.M${verb}`, String(this.keys.length), ...rest];
+    const { keys } = this;
+    const command: Command = keys.length === 1 ? [`LOCK.${verb}`, keys[0]] : [`LOCK.M${verb}`, `${keys.length}`, ...keys];
+    command.push(this.owner.name);
+    for (const arg of args) command.push(String(arg));
+    return command;
   }
 
   releaseCommand(token?: number): Command {
-    return this.command('RELEASE', ...(token && !this.inDoubt ? ['TOKEN', token] : ['CANCEL', CANCEL_MS]));
+    return token && !this.inDoubt ? this.command('RELEASE', 'TOKEN', token) : this.command('RELEASE', 'CANCEL', CANCEL_MS);
   }
 
   /** Adds NOTIFY to the command if the server accepts that. */

@@ -1,6 +1,7 @@
 import { constants } from 'node:os';
 import { afterReading, now } from './time';
 
+const nextTick = process.nextTick.bind(process); // Test frameworks replace it later.
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 /** Marks the listeners of all copies of this package. Otherwise, each would take the other's for the program's. */
 const OURS = Symbol.for('redis-lock-client.listener');
@@ -22,7 +23,7 @@ export class ExitWatch {
     this.locks += change;
     if (withSignals) this.locksWithSignals += change;
     if (change > 0) this.want(true, this.wantsSignals || withSignals);
-    else if (!this.isLeaving && this.hasSpareListeners()) this.leave(-Infinity, 0);
+    else if (!this.isLeaving && this.hasSpareListeners()) this.leave(-Infinity, 0, nextTick);
   }
 
   private hasSpareListeners(): boolean {
@@ -30,13 +31,13 @@ export class ExitWatch {
   }
 
   /** Node drops a pending signal when its last listener goes. So they go just after the event loop has looked. */
-  private leave(since: number, turns: number): void {
+  private leave(since: number, turns: number, later: (step: () => void) => void = afterReading): void {
     this.isLeaving = true;
-    afterReading(() => {
+    later(() => {
       this.isLeaving = false;
       if (!this.hasSpareListeners()) return;
-      // The limit grows, so that a slow machine gets there too.
-      if (now() - since > turns / 10) this.leave(now(), turns + 1);
+      // Only the time between two turns of the loop counts. The limit grows, so that a slow machine gets there too.
+      if (now() - since > turns / 10) this.leave(turns === 0 ? since : now(), turns + 1);
       else this.want(this.locks > 0, false);
     });
   }

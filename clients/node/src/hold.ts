@@ -29,6 +29,8 @@ const SHORT_HOLD_MS = 25;
 const GONE = 'the server no longer has it';
 
 const scope = new AsyncLocalStorage<Lease[]>();
+/** Before Node 24, the scope slows every `await` of the program. So it is on only while it can contain a lock. */
+let unreleased = 0;
 
 /** The locks whose work is running here, and that are not yet released. The innermost is last. */
 export function enclosingLeases(): Lease[] {
@@ -51,6 +53,7 @@ export class Lease implements Hold {
 
   constructor(readonly claim: Claim, { token, asked, queue, isWoken }: Grant) {
     const { ttl, atLeast } = claim.settings;
+    unreleased++;
     this.token = token;
     this.keepUntil = now() + atLeast;
     this.deadline = claim.validUntil(asked);
@@ -160,6 +163,7 @@ export class Lease implements Hold {
   private async finish(): Promise<void> {
     this.isHeld();
     this.ended = true;
+    if (--unreleased === 0) scope.disable();
     this.timer.stop();
     const kept = now() < this.keepUntil;
     const held = await within(Math.min(RELEASE_MS, this.deadline - now()), this.claim.end()).catch((error: unknown) => {

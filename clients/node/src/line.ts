@@ -19,6 +19,8 @@ export class Line {
   isOpen = false;
   /** The number of commands without an answer. */
   pending = 0;
+  /** The same number for each topic. */
+  readonly topics = new Map<string, number>();
   private connection?: Connection;
   private isRetired = false;
   private failure?: Error;
@@ -35,7 +37,8 @@ export class Line {
     this.opened.catch(ignore);
   }
 
-  async use<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
+  async use<T>(request: (connection: Connection) => Promise<T>, topic?: string): Promise<T> {
+    if (topic !== undefined) this.count(topic, 1);
     if (this.pending++ === 0) this.silentSince = now();
     try {
       if (!this.isOpen) await this.opened;
@@ -43,6 +46,7 @@ export class Line {
     } catch (error) {
       throw this.failure ?? error;
     } finally {
+      if (topic !== undefined) this.count(topic, -1);
       this.silentSince = now();
       if (--this.pending === 0 && this.isRetired) this.close();
     }
@@ -64,6 +68,12 @@ export class Line {
     this.leave(reason !== undefined);
     this.events.onClose(this);
   };
+
+  private count(topic: string, change: number): void {
+    const count = (this.topics.get(topic) ?? 0) + change;
+    if (count > 0) this.topics.set(topic, count);
+    else this.topics.delete(topic);
+  }
 
   private leave(hasFailed: boolean): void {
     if (this.isRetired) return;

@@ -117,11 +117,16 @@ function refuseIfFull(key: string, settings: Settings, enclosing: Lease[]): void
   }
 }
 
+/** Such work needs no signal, which is expensive. `length` is not enough, because it leaves out rest parameters. */
+function takesNoArguments<T>(work: Work<T>): work is Work<T> & (() => T | PromiseLike<T>) {
+  return work.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(work));
+}
+
 async function runAndRelease<T>(lease: Lease, work: Work<T>): Promise<T> {
   let result: T;
   try {
     lease.claim.alarm.throwIfAborted();
-    result = await lease.run(() => work(lease.signal, lease.token));
+    result = await lease.run(() => (takesNoArguments(work) ? work() : work(lease.signal, lease.token)));
   } catch (cause) {
     await lease.release().catch((loss: unknown) => {
       const isEcho = cause === loss || (cause instanceof Error && cause.name === 'AbortError' && cause.cause === loss);

@@ -43,8 +43,7 @@ export class Master implements LineEvents {
       if (asking) connection.send(['asking']).catch(ignore);
       return connection.send(command);
     };
-    if (!lane) return this.use(this.pools.requests.first(), request);
-    return this.pools[lane[0]].use(lane[1], (line) => this.use(line, request));
+    return this.use(lane ? this.pools[lane[0]].lineFor(lane[1]) : this.pools.requests.first(), request, lane?.[1]);
   }
 
   /** Opens what a hold or a wait needs next. A short lease leaves no time to connect for its first extension. */
@@ -80,21 +79,21 @@ export class Master implements LineEvents {
     this.lines.delete(line);
   }
 
-  private async use(line: Line, request: (connection: Connection) => Promise<unknown>): Promise<unknown> {
-    try {
-      const reply = await line.use(request);
+  private use(line: Line, request: (connection: Connection) => Promise<unknown>, topic?: string): Promise<unknown> {
+    const onReply = (reply: unknown) => {
       this.isSuspect = false;
       return reply;
-    } catch (error) {
+    };
+    return line.use(request, topic).then(onReply, (error: unknown) => {
       // The server may refuse further connections. A command that was never sent can use one that is open.
       const other = !line.isOpen && this.pools.requests.lines.find(({ isOpen }) => isOpen);
-      if (other) return this.use(other, request);
+      if (other) return this.use(other, request, topic);
       if (isOutdated(error)) {
         this.isSuspect = true;
         if (!this.driver.cluster) this.reconnect(YOUNG_MS);
       }
       throw error;
-    }
+    });
   }
 
   private open(): Line {

@@ -71,8 +71,8 @@ export function settingsOf(options: Options, defaults: Settings): Settings {
 export type KeyList = readonly [string, ...string[]];
 
 export function listOf(keys: Keys, prefix: string): KeyList {
-  if (typeof keys === 'string') return [prefix + keys];
-  const list = [...new Set([keys].flat())];
+  const given: readonly unknown[] = Array.isArray(keys) ? keys : [keys];
+  const list = (given.length > 1 ? [...new Set(given)] : given) as string[];
   if (list.length < 1 || list.length > 64 || list.some((key) => typeof key !== 'string')) {
     throw new TypeError('keys must be a string, or an array of 1 to 64 strings');
   }

@@ -7,8 +7,6 @@ const MAX_LINES = 8;
 /** The lines for one kind of command. There is one, unless commands queue up. */
 export class Pool {
   lines: Line[] = [];
-  /** The latest unanswered command of each topic. */
-  private readonly latest = new Map<string, { line: Line }>();
 
   constructor(private readonly open: () => Line) {}
 
@@ -20,20 +18,9 @@ export class Pool {
     this.lines = this.lines.filter((other) => other !== line);
   }
 
-  /** Chooses a line. Commands with the same topic, such as the requests for one key, stay in order. */
-  async use<T>(topic: string, request: (line: Line) => Promise<T>): Promise<T> {
-    const before = this.latest.get(topic)?.line;
-    const entry = { line: before && this.lines.includes(before) ? before : this.choose() };
-    this.latest.set(topic, entry);
-    try {
-      return await request(entry.line);
-    } finally {
-      if (this.latest.get(topic) === entry) this.latest.delete(topic);
-    }
-  }
-
-  private choose(): Line {
-    const free = this.lines.find((line) => line.pending < QUEUE_LENGTH);
+  /** Commands with the same topic, such as the requests for one key, stay in order. */
+  lineFor(topic: string): Line {
+    const free = this.lines.find(({ topics }) => topics.has(topic)) ?? this.lines.find((it) => it.pending < QUEUE_LENGTH);
     if (free || this.lines.length < MAX_LINES) return free ?? this.add();
     // The first line keeps a short queue, because releases and guarded commands use it.
     return this.lines.slice(1).reduce((best, line) => (line.pending < best.pending ? line : best));

@@ -29,6 +29,13 @@ const FRESH = Object.create(AbortSignal.prototype, {
   reason: fresh('reason'),
   error: fresh('reason'),
   throwIfAborted: fresh('throwIfAborted'),
+  addEventListener: {
+    writable: true,
+    value(this: AbortSignal, ...args: Parameters<AbortSignal['addEventListener']>): void {
+      setMaxListeners(Infinity, this); // The work may pass its signal to any number of calls.
+      AbortSignal.prototype.addEventListener.apply(this, args);
+    },
+  },
 }) as object;
 
 /** Tells a wait or the work to stop, and follows the signals of its parents. */
@@ -55,7 +62,6 @@ export class Alarm {
     if (!this.controller) {
       this.controller = new AbortController();
       const { signal } = this.controller;
-      setMaxListeners(Infinity, signal);
       Object.setPrototypeOf(Object.assign(signal, { [ALARM]: this }), FRESH);
       if (this.aborted) this.controller.abort(this.reason);
     }

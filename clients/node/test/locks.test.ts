@@ -24,11 +24,12 @@ suite('locks', {
   async 'an error of the work releases the lock, and the token is then refused'(scene) {
     const { redis, locks } = await scene.simple();
     let old = 0;
-    const done = locks.using('k', (_, token) => {
-      old = token;
+    const done = locks.using('k', (...args) => {
+      old = args[1];
       throw new RangeError();
     });
     await assert.rejects(done, RangeError);
+    assert.ok(old > 0);
     await assert.rejects(locks.guard('k', old, 'SET', 'n', 1), LostError);
     assert.equal(await redis.dbsize(), 0);
   },
