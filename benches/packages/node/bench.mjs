@@ -7,11 +7,11 @@ import { Cluster, Redis } from 'ioredis';
 import { Locks } from 'redis-lock-client';
 import Redlock from 'redlock';
 
-const [host, TTL, FREE_LOCKS, CONTENTION_MS] = ['127.0.0.1', 30_000, 5000, 1500];
+const [host, TTL, FREE_LOCKS, CONTENTION_MS] = ['127.0.0.1', 30_000, 4000, 1000];
 
 async function measure(locks, key) {
   const [cpuBefore, start] = [process.cpuUsage(), performance.now()];
-  for (let turn = 0; turn < FREE_LOCKS; turn++) await locks.using([key], TTL, async () => {});
+  for (let turn = 0; turn < FREE_LOCKS; turn++) await locks.using([key], TTL, async (signal) => signal.aborted);
   const { user, system } = process.cpuUsage(cpuBefore);
   const wall = performance.now() - start;
 

@@ -25,5 +25,8 @@ function newDriver(client: RedisClient): Driver {
       throw new TypeError('Locks needs version 5 or newer of ioredis or node-redis. For tests, use MemoryLocks');
     }
   }
+  if (typeof client === 'object' && client !== null && 'getMasterNode' in client) {
+    throw new TypeError('with Sentinel, Locks needs version 6 or newer of node-redis');
+  }
   throw new TypeError('Locks needs one client of ioredis or node-redis, and not an array, a pool or a promise');
 }
