@@ -20,13 +20,19 @@ from site_under_test import Site, url
         ("user default on nopass ~* &* +@all -lock.extend", "FAIL acl"),
         ("user default on nopass ~other &* +@all", "FAIL acl"),
         ("user default on nopass ~* resetchannels +@all", "WARN acl"),
-        ("user default on nopass ~* &* +@all -client|tracking", "WARN acl"),
+        ("user default on nopass ~* &* +@all -subscribe", "WARN acl"),
     ],
 )
 def test_a_setting(site: Site, settings: str, fault: str) -> None:
     site.use(*GOOD, settings)
     mend(site, fault, "k")
     assert site.server.client.info()["rdb_changes_since_last_save"] == 0
+
+
+def test_a_cluster_needs_shard_channels(site: Site) -> None:
+    for node in site.use_cluster():
+        node.call("ACL", "SETUSER", "default", "-ssubscribe")
+    assert "+ssubscribe" in faults(site)["WARN acl"]["fix"]
 
 
 def test_sentinel_needs_role(site: Site) -> None:

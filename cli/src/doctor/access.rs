@@ -103,12 +103,12 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
             return Ok(fail(text, "remove its rename-command line"));
         }
     }
-    for (probe, rule) in [
-        (&["client", "tracking", "off"][..], "+client|tracking"),
-        (&["subscribe", "doctor:0:grants:0"], "+subscribe &*:grants:*"),
-    ] {
-        if matches!(refusal(server, probe)?.0.as_str(), "NOPERM" | "ERR") {
-            useful.insert(rule.to_owned());
+    // Only a cluster has shard channels. The channel must be in a slot of this server.
+    let shard = own_key(server).map(|tag| ("ssubscribe", format!("{{{tag}}}:grants:0")));
+    for (command, channel) in [("subscribe", "doctor:0:grants:0".to_owned())].into_iter().chain(shard) {
+        // A subscribed connection accepts only further subscriptions.
+        if matches!(refusal(server, &[command, &channel])?.0.as_str(), "NOPERM" | "ERR") {
+            useful.insert(format!("+{command} &*:grants:*"));
         }
     }
     let is_key_unknown = key == DEFAULT_KEY && needed.remove(&for_key);
