@@ -117,7 +117,7 @@ async def test_guard_finds_a_loss_without_messages(flavour: Flavour, start: Star
 
 
 def test_release_finds_a_loss_without_messages(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redislock._caller.RELEASE_WAIT", 30)
+    monkeypatch.setattr("redislock._steps.RELEASE_WAIT", 30)
     server = start("user default on nopass ~* resetchannels +@all")
     with pytest.raises(LockLost), Locks(server.client).lock("k", ttl=LONG):
         server.call("DEL", "k")

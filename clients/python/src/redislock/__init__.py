@@ -3,20 +3,30 @@
 from ._asyncio import AsyncHold, AsyncLocks
 from ._dropin import Lock
 from ._errors import Deadlock, LockError, LockLost, LockTaken, NestedLock, Quarantine
+from ._exit import handle_signals
+from ._memory import AsyncMemoryLocks, MemoryLocks
 from ._options import Options
+from ._protocols import AsyncHoldProtocol, AsyncLocksProtocol, HoldProtocol, LocksProtocol
 from ._threads import Hold, Locks
 
 __all__ = [
     "AsyncHold",
+    "AsyncHoldProtocol",
     "AsyncLocks",
+    "AsyncLocksProtocol",
+    "AsyncMemoryLocks",
     "Deadlock",
     "Hold",
+    "HoldProtocol",
     "Lock",
     "LockError",
     "LockLost",
     "LockTaken",
     "Locks",
+    "LocksProtocol",
+    "MemoryLocks",
     "NestedLock",
     "Options",
     "Quarantine",
+    "handle_signals",
 ]

@@ -1,16 +1,22 @@
 """The lock of redis-py, on the commands of redis-lock."""
 
+import logging
 import os
+import sys
+from functools import cache
 from typing import Any, Literal
 
 import redis.lock
-from redis.exceptions import LockNotOwnedError, ResponseError
 
+from . import _exit, _steps
 from ._caller import BaseLocks
-from ._claim import Claim
+from ._claim import GONE, Claim
+from ._client import REPLY_TIMEOUT, library_of
 from ._clock import now
 from ._errors import code, explain, lacks_module
 from ._options import Settings, milliseconds
+from ._servers import Call
+from ._threads import run
 
 # Callers can choose equal tokens, and equal owners would share a hold. So an owner is the token with a random suffix.
 _SUFFIX_BYTES = 8
@@ -29,28 +35,46 @@ _RELEASE = _FIND + "return redis.call('LOCK.RELEASE', KEYS[1], hold.map.owner)"
 class _Keeper(BaseLocks):
     """Extends the leases of locks without a timeout, because the server has no endless leases."""
 
-    def keep(self, key: str, owner: bytes, token: int, asked: float) -> Claim:
+    _proven = False
+
+    def prove(self, key: str, owner: bytes) -> None:
+        """Raises the error that an extension would get. The owner holds nothing, so nothing changes."""
+        if not self._proven:
+            claim, end = self._claim([key], {}, owner), now() + REPLY_TIMEOUT
+            call = Call(claim.keys[0], claim.command("EXTEND", 1), lambda: end - now())
+            run(claim, _steps.send(claim, call)).result()
+            self._proven = True
+
+    def keep(self, key: str, owner: bytes, token: int, asked: float) -> Claim | None:
         claim = self._claim([key], {}, owner)
-        claim.grant(token, asked)
-        claim.accepted = True
 
-        def stop_if_lost() -> None:  # Another Lock object can release the lock with its token.
-            if claim.loss and claim.stopped_at is None:
-                claim.stop()
+        def watch() -> None:
+            self._proven &= not claim.last_error
+            if claim.loss and claim.stop():
+                if claim.loss != GONE:  # Another Lock object can release the lock with its token.
+                    logging.getLogger("redislock").error("%s", _steps.lost(claim))
+                _exit.unwatch(claim)
+                claim.finish()
 
-        claim.watchers.add(stop_if_lost)
+        claim.watchers.add(watch)
+        if not claim.grant(token, asked):
+            return None
         claim.start()
+        _exit.watch(claim)
         return claim
 
 
-class Lock(redis.lock.Lock):
-    """Replaces redis.lock.Lock: `client.lock("seat:42", lock_class=redislock.Lock)`.
+class _Commands:
+    """The methods in which the lock differs from those of redis-py and valkey-py."""
 
-    What redis-py calls the token is the beginning of the owner of the lock.
-    """
+    name: Any
+    timeout: Any
+    local: Any
 
     def register_scripts(self) -> None:
-        if not isinstance(self.redis, redis.Redis | redis.RedisCluster):
+        self._client = vars(self).get("redis") or vars(self)["valkey"]
+        self._library, is_async, _ = library_of(type(self._client))
+        if is_async:
             raise TypeError("redislock.Lock needs a blocking client: use redislock.AsyncLocks with asyncio")
 
     @property
@@ -60,37 +84,48 @@ class Lock(redis.lock.Lock):
 
     def do_acquire(self, token: Any) -> bool:
         keeper = None if self.timeout else self._keeper()
-        owner, asked = self._owner(token, f":{os.urandom(_SUFFIX_BYTES).hex()}"), now()
+        owner = self._owner(token, f":{os.urandom(_SUFFIX_BYTES).hex()}")
         lease = int(self.timeout * 1000) if self.timeout else milliseconds(Settings.ttl)
         try:
-            granted = self.redis.execute_command("LOCK.ACQUIRE", self.name, owner, lease)
-        except ResponseError as error:
-            if code(error) in ("NOREPLICAS", "QUARANTINE", "WRONGTYPE"):
+            if keeper:
+                keeper.prove(self.name, owner)
+            if unsure := getattr(self.local, "unsure", None):
+                self._client.execute_command("LOCK.RELEASE", self.name, unsure)
+                self.local.unsure = None
+            asked = now()
+            granted = self._client.execute_command("LOCK.ACQUIRE", self.name, owner, lease)
+        except self._library.ResponseError as error:
+            if code(error) == "UNBLOCKED":  # It can hide a grant that the new master knows.
+                self.local.unsure = owner
+            if code(error) in ("NOREPLICAS", "QUARANTINE", "UNBLOCKED", "WRONGTYPE"):
                 return False
             if lacks_module(error):
                 raise explain(error, self.name) from error
             raise
-        if granted:
-            self.local.fencing_token = granted
-            self.local.claim = keeper and keeper.keep(self.name, owner, granted, asked)
-        return bool(granted)
+        claim = granted and keeper and keeper.keep(self.name, owner, granted, asked)
+        if not granted or (keeper and not claim):
+            return False
+        self.local.fencing_token, self.local.claim = granted, claim
+        return True
 
     def locked(self) -> bool:
-        return bool(self.redis.exists(self.name))
+        return bool(self._client.exists(self.name))
 
     def owned(self) -> bool:
         token = getattr(self.local, "token", None)
-        return token is not None and bool(self.redis.eval(_LOOK, 1, self.name, token))
+        return token is not None and bool(self._client.eval(_LOOK, 1, self.name, token))
 
     def do_release(self, expected_token: str) -> None:
-        claim = getattr(self.local, "claim", None)
+        claim, held = getattr(self.local, "claim", None), False
         try:
-            held = self.redis.eval(_RELEASE, 1, self.name, expected_token)
+            held = self._client.eval(_RELEASE, 1, self.name, expected_token)
         finally:
-            if claim and claim.unit.owner.startswith(self._owner(expected_token, ":")) and claim.time_left():
-                claim.stop()
+            if claim and claim.owner.startswith(self._owner(expected_token, ":")):
+                _exit.unwatch(claim)
+                if claim.stop():
+                    (claim.finish if held else claim.release_later)()
         if not held:
-            raise self._not_owned("release")
+            raise self._not_owned("release") from (_steps.lost(claim) if claim and claim.loss else None)
 
     def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
         if not self.timeout or not self._set_lease(additional_time, add=not replace_ttl):
@@ -105,26 +140,46 @@ class Lock(redis.lock.Lock):
     def _set_lease(self, seconds: float, *, add: bool) -> bool:
         """Takes two requests, because scripts cannot extend a lease with redislock.confirm-grants."""
         token = self.local.token
-        found = self.redis.eval(_LOOK, 1, self.name, token)
+        found = self._client.eval(_LOOK, 1, self.name, token)
         if not found:
             return False
         suffix, left = found
         owner, lease = self._owner(token, suffix), int(seconds * 1000) + (left if add else 0)
         try:
-            return lease <= 0 or bool(self.redis.execute_command("LOCK.EXTEND", self.name, owner, lease, "EXACT"))
-        except ResponseError as error:
+            return lease <= 0 or bool(self._client.execute_command("LOCK.EXTEND", self.name, owner, lease, "EXACT"))
+        except self._library.ResponseError as error:
             if code(error) != "WRONGTYPE":
                 raise
             return False
 
     def _owner(self, token: str | bytes, suffix: str | bytes) -> bytes:
-        return b"".join(map(self.redis.get_encoder().encode, (token, suffix)))
+        return b"".join(map(self._client.get_encoder().encode, (token, suffix)))
 
-    def _not_owned(self, verb: str) -> LockNotOwnedError:
-        return LockNotOwnedError(f"Cannot {verb} a lock that's no longer owned", lock_name=self.name)
+    def _not_owned(self, verb: str) -> Exception:
+        kind = self._library.exceptions.LockNotOwnedError
+        error: Exception = kind(f"Cannot {verb} a lock that's no longer owned", lock_name=self.name)
+        return error
 
     def _keeper(self) -> _Keeper:
         """Clients with one pool share a keeper, which lives as long as the pool."""
-        home = vars(getattr(self.redis, "connection_pool", self.redis))
-        keeper: _Keeper = home.get("_redislock") or home.setdefault("_redislock", _Keeper(self.redis))
+        home = vars(getattr(self._client, "connection_pool", self._client))
+        keeper: _Keeper = home.get("_redislock") or home.setdefault("_redislock", _Keeper(self._client))
         return keeper
+
+
+class Lock(_Commands, redis.lock.Lock):
+    """Replaces redis.lock.Lock: `client.lock("seat:42", lock_class=redislock.Lock)`.
+
+    What redis-py calls the token is the beginning of the owner of the lock.
+    """
+
+    def __new__(cls, *arguments: Any, **options: Any) -> "Lock":
+        if cls is Lock and arguments and library_of(type(arguments[0]))[0].__name__ == "valkey":
+            return _valkey_lock()(*arguments, **options)  # type: ignore[no-any-return]
+        return super().__new__(cls)
+
+
+@cache
+def _valkey_lock() -> type:
+    """Returns the class for valkey-py, whose users catch the exceptions of that library."""
+    return type("Lock", (_Commands, sys.modules["valkey.lock"].Lock), {})

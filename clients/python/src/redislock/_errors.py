@@ -1,6 +1,17 @@
 """The errors of the package, and what the errors of the server mean."""
 
-from redis import exceptions
+# The libraries remove these words from the text of an error, and have a class for each.
+_WORDS = {
+    "AskError": "ASK",
+    "BusyLoadingError": "LOADING",
+    "ClusterDownError": "CLUSTERDOWN",
+    "MasterDownError": "MASTERDOWN",
+    "MovedError": "MOVED",
+    "ReadOnlyError": "READONLY",
+    "TryAgainError": "TRYAGAIN",
+}
+_OTHER_MASTER = {"ASK", "CLUSTERDOWN", "MASTERDOWN", "MOVED", "NOREPLICAS", "READONLY", "UNBLOCKED"}
+_TEMPORARY = _OTHER_MASTER | {"BUSY", "LOADING", "QUARANTINE", "TRYAGAIN", "WRONGTYPE"}
 
 
 class LockError(Exception):
@@ -27,9 +38,14 @@ class NestedLock(LockError):
     """The work of a lock has requested the key of that lock again."""
 
 
+def _is_a(error: Exception, *names: str) -> bool:
+    """Compares names, because redis-py and valkey-py each have their own classes."""
+    return any(kind.__name__ in names for kind in type(error).__mro__)
+
+
 def code(error: Exception) -> str:
-    """Returns the first word of an error reply. redis-py removes ERR and the words for which it has a class."""
-    return str(error).partition(" ")[0] if isinstance(error, exceptions.ResponseError) else ""
+    """Returns the first word of an error reply, after any ERR. Returns "" if the error is no reply to a command."""
+    return _WORDS.get(type(error).__name__) or (str(error).partition(" ")[0] if _is_a(error, "ResponseError") else "")
 
 
 def lacks_module(error: Exception) -> bool:
@@ -59,15 +75,13 @@ def explain(error: Exception, label: str) -> Exception:
     return error
 
 
+def doubts_master(error: Exception) -> bool:
+    """Tells whether another server may have become the master."""
+    return not code(error) or code(error) in _OTHER_MASTER
+
+
 def is_temporary(error: Exception, *, reached: bool) -> bool:
     """Tells whether a later request can succeed. If the server was never `reached`, its address is probably wrong."""
-    match error:
-        case exceptions.AuthenticationError():
-            return False
-        case exceptions.BusyLoadingError() | exceptions.ReadOnlyError():
-            return True
-        case exceptions.ClusterError() | exceptions.TryAgainError():
-            return True
-        case exceptions.ConnectionError() | exceptions.TimeoutError() | exceptions.RedisClusterException():
-            return reached
-    return code(error) in {"BUSY", "NOREPLICAS", "QUARANTINE", "UNBLOCKED", "WRONGTYPE"}
+    if code(error):
+        return code(error) in _TEMPORARY
+    return reached and _is_a(error, "ConnectionError", "TimeoutError") and not _is_a(error, "AuthenticationError")

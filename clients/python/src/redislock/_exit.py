@@ -1,91 +1,161 @@
 """Frees locks and positions in queues when the process ends, but not while a thread can still work."""
 
+import _thread
 import atexit
 import os
 import signal
-import socket
-import sys
 import threading
+import time
+import weakref
+from collections import defaultdict
 from contextlib import suppress
-from types import FrameType, ModuleType
+from functools import cache
 from typing import Any
 
-from ._claim import Claim, process_ends, unfinished
-from ._servers import Address, Servers
+from ._claim import Claim
+from ._client import Address
+from ._clock import now
+from ._link import Link
+from ._options import milliseconds
 
-CONNECT_TIMEOUT = 0.4
+MASTER_TIME = 0.4  # to connect to a master, and again for its replies
+SIGNAL_TIME = 1.0  # for all masters
+SIGNALS = signal.SIGTERM, signal.SIGINT
 
-Connections = dict[tuple[Servers, Address], Any]
+_links: weakref.WeakSet[Link] = weakref.WeakSet()
+_sessions: list[Any] = []  # connections that close with the process
+_watched: set[Claim] = set()  # the claims of the main thread, which alone can change handlers
+_handled: list[int] = []
+_main_thread = 0
+_wanted: bool | None = None
 
 
-def watch_signals() -> None:
+def handle_signals(enabled: bool = True) -> None:
+    """Frees all locks at SIGTERM and SIGINT from now on, or never. Call it in the main thread.
+
+    Without this call, the package handles the signals only while the main thread holds or awaits a lock. A signal for
+    which the program has a handler is always left alone.
+    """
+    global _wanted
+    if threading.current_thread() is not threading.main_thread():
+        raise RuntimeError("call handle_signals in the main thread")
+    _hook()
+    _wanted = enabled
+    (_install if enabled else _uninstall)()
+
+
+def register(link: Link) -> Link:
+    _hook()
+    _links.add(link)
+    return link
+
+
+def watch(claim: Claim) -> None:
+    if _wanted is False or claim.link not in _links:
+        return
+    if not _watched and _main_thread in (0, threading.get_native_id()):
+        _install()
+    if _handled and threading.get_native_id() == _main_thread:
+        _watched.add(claim)
+
+
+def unwatch(claim: Claim) -> None:
+    _watched.discard(claim)
+    if _handled and not (_watched or _wanted) and threading.get_native_id() == _main_thread:
+        _uninstall()
+
+
+def _install() -> None:
     """Handles those signals that would otherwise kill the process at once. They do not kill process 1."""
-    if threading.current_thread() is threading.main_thread() and os.getpid() != 1:
-        for number in signal.SIGTERM, signal.SIGINT:
-            if signal.getsignal(number) == signal.SIG_DFL:
-                with suppress(ValueError):  # Subinterpreters have no signals.
-                    signal.signal(number, _on_signal)
+    global _main_thread
+    for number in SIGNALS:
+        if signal.getsignal(number) is signal.SIG_DFL and os.getpid() != 1:
+            try:
+                signal.signal(number, _on_signal)
+            except ValueError:  # This is not the main thread. With gevent, no other test tells that.
+                return
+            _main_thread = threading.get_native_id()
+            _handled.append(number)
 
 
-def _master(claim: Claim) -> tuple[Servers, Address]:
-    return claim.link.servers, claim.link.servers.address(claim.keys[0])
+def _uninstall() -> None:
+    while _handled:
+        if signal.getsignal(number := _handled.pop()) is _on_signal:
+            signal.signal(number, signal.SIG_DFL)
 
 
-def _connect() -> Connections:
-    connections = {}
-    for servers, address in {_master(claim) for claim in unfinished.copy()}:
-        with suppress(Exception):  # The leases on this server will expire.
-            connection = servers.connection(address, CONNECT_TIMEOUT)
-            connection.connect()
-            connections[servers, address] = connection
-    return connections
+@cache
+def _hook() -> None:
+    atexit.register(_farewell)
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=_after_fork)
 
 
-def _release_all(connections: Connections) -> None:
-    # A reply to a closed socket would reset the connection before the server has read all commands.
-    batches: dict[object, list[list[object]]] = {master: [["CLIENT", "REPLY", "OFF"]] for master in connections}
-    for claim in unfinished.copy():
-        if command := claim.last_command(cancel=True):
-            batches.get(_master(claim), []).append(command)
-        claim.loss = "the process ends"
-    for master, connection in connections.items():
-        with suppress(Exception):
-            connection.send_packed_command([b"".join(connection.pack_commands(batches[master]))])
+def _after_fork() -> None:
+    global _main_thread, _wanted
+    _main_thread, _wanted = 0, False if _wanted is False else None
+    _watched.clear()
+    _uninstall()
 
 
-def _on_signal(number: int, _: FrameType | None) -> None:
-    if signal.getsignal(number) is not _on_signal:
-        return  # The program handles the signal, and only calls the handler that it has replaced.
+def _on_signal(number: int, _: object) -> None:
+    """Stands for the default action, also if a handler of the program calls it."""
+
+    def end() -> None:
+        try:
+            _farewell()
+        finally:
+            os.kill(os.getpid(), number)
+
     signal.signal(number, signal.SIG_DFL)
+    for link in list(_links):
+        link.halted = True
+    # This thread may have been interrupted inside an event loop. Thread.start would wait, which gevent forbids here.
     try:
-        process_ends.set()
-        connections = _connect()
-        if sys.platform == "linux":
-            # Python cannot stop other threads. So the kernel holds the commands back until the process is dead.
-            for connection in connections.values():
-                with suppress(OSError):  # a Unix socket
-                    connection._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
-        _release_all(connections)
-    finally:
+        _thread.start_new_thread(end, ())
+    except RuntimeError:
+        end()
+    with suppress(Exception):  # The hub of gevent cannot sleep. It runs `end` after the return.
+        time.sleep(SIGNAL_TIME)
         signal.raise_signal(number)
 
 
-class _Farewell(ModuleType):
-    """Daemon threads still work during atexit. Python stops them, and then drops the entries of sys.modules."""
-
-    connections: Connections
-
-    def __del__(self) -> None:
-        _release_all(self.connections)
-
-
-@atexit.register
-def _on_exit() -> None:
-    if connections := _connect():
-        farewell = _Farewell(f"{__name__}_farewell")
-        farewell.connections = connections
-        sys.modules[farewell.__name__] = farewell
+def _farewell() -> None:
+    batches: dict[tuple[Link, Address | None], list[list[object]]] = defaultdict(list)
+    for link in [link for link in list(_links) if not link.inherited]:
+        for claim in link.claims.copy():
+            if words := _last_words(claim):
+                batches[link, link.servers.masters.last(claim.keys[0])].append(words)
+    for (link, address), commands in batches.items():
+        if address is not None:
+            with suppress(Exception):  # The leases on this master will expire.
+                _send(link.servers.connector.connect(address, MASTER_TIME), commands)
 
 
-# Only the main thread can set handlers, and the import may be all that it does with this package.
-watch_signals()
+def _last_words(claim: Claim) -> list[object] | None:
+    claim.halted = True
+    if not claim.accepted:
+        claim.unanswered = True
+    if not claim.accepted or claim.stopped_at is not None or (claim.loss and claim.kept_for()):
+        return claim.last_command()
+    if rest := claim.kept_for():
+        claim.loss = "the process ends"
+        return claim.command("EXTEND", milliseconds(max(rest, SIGNAL_TIME)), "TOKEN", claim.token, "EXACT")
+    if claim.loss and claim.settings.cooldown:
+        return None
+    # Python cannot stop other threads. So the hold gets a connection, and ends when the process has closed that.
+    return claim.command("ACQUIRE", 1, "SESSION", *claim.settings.mode_words())
+
+
+def _send(connection: Any, commands: list[list[object]]) -> None:
+    """Awaits the replies, because a reply to a closed socket would make the server drop the other commands."""
+    _sessions.append(connection)
+    end = now() + MASTER_TIME
+    # With confirmed grants, only a release never waits for a replica.
+    for words in sorted(commands, key=lambda words: not str(words[0]).endswith("RELEASE")):
+        connection.send_command(*words)
+    for _ in commands:
+        if not connection.can_read(max(0, end - now())):
+            return
+        with suppress(Exception):
+            connection.read_response()

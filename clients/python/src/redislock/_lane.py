@@ -1,61 +1,121 @@
-"""Runs requests in the background, so that no caller depends on a socket."""
+"""The threads of the package. They end when they are idle, and never keep the program alive."""
 
 import heapq
 import itertools
+import math
 import threading
+from collections import deque
 from collections.abc import Callable
 
 from ._clock import LONGEST_SLEEP, now
 
 THREADS = 8
-IDLE_TIME = 2.0
+IDLE_TIME = 3.0
+
+Job = Callable[[], None]
+
+
+def start_thread(job: Job) -> None:
+    threading.Thread(target=job, name="redislock", daemon=True).start()
 
 
 class Lane:
-    """A few threads that run jobs at given times, and end when there are none.
+    """Runs jobs in order, with more threads when they queue up.
 
-    ThreadPoolExecutor has no timers, and would keep the program alive while a server does not answer.
+    ThreadPoolExecutor would keep the program alive while a server does not answer.
     """
 
     def __init__(self) -> None:
-        self._mutex = threading.RLock()
-        self._changed = threading.Condition(self._mutex)
-        self._jobs: list[tuple[float, int, Callable[[], None]]] = []
-        self._order = itertools.count()
+        self._changed = threading.Condition()
+        self._jobs: deque[Job] = deque()
         self._threads = self._busy = 0
+        self._closed = False
 
-    def submit(self, job: Callable[[], None], delay: float = 0) -> None:
-        """Runs the job, which must not raise, after the delay."""
-        with self._mutex:
-            heapq.heappush(self._jobs, (now() + delay, next(self._order), job))
-            self._call_thread()
+    def submit(self, job: Job) -> None:
+        """Runs the job, which must not raise."""
+        with self._changed:
+            self._jobs.append(job)
+            if self._threads < min(self._busy + len(self._jobs), THREADS):
+                try:
+                    start_thread(self._work)
+                    self._threads += 1
+                except RuntimeError:  # At the system's limit of threads, the running ones do the job.
+                    if not self._threads:
+                        self._jobs.pop()
+                        raise
+            self._changed.notify()
 
-    def _call_thread(self) -> None:
-        if self._busy == self._threads < THREADS:
-            try:
-                threading.Thread(target=self._work, name="redislock", daemon=True).start()
-                self._threads += 1
-            except RuntimeError:  # At the system's limit of threads, the running ones do the job.
-                if not self._threads:
-                    raise
-        self._changed.notify()
+    def close(self) -> None:
+        with self._changed:
+            self._closed = True
+            self._changed.notify_all()
+
+    def _work(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._jobs or self._closed, IDLE_TIME)
+                if not self._jobs:
+                    self._threads -= 1
+                    return
+                job = self._jobs.popleft()
+                self._busy += 1
+            job()
+            del job  # It would keep its lock in memory.
+            with self._changed:
+                self._busy -= 1
+
+
+class Timer:
+    """Runs short jobs at given times. Most jobs are cancelled, which costs no change of the thread."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._times: list[tuple[float, int]] = []
+        self._jobs: dict[int, Job] = {}
+        self._numbers = itertools.count(1)
+        self._alarm = math.inf  # when the thread looks next, if there is one
+        self._closed = False
+
+    def plan(self, time: float, job: Job) -> int:
+        """Returns a number for `cancel`."""
+        with self._changed:
+            if len(self._times) > 2 * len(self._jobs) + 64:
+                self._times = sorted(entry for entry in self._times if entry[1] in self._jobs)
+            if self._alarm == math.inf:
+                start_thread(self._work)
+            if time < self._alarm:
+                self._alarm = time
+                self._changed.notify()
+            self._jobs[number := next(self._numbers)] = job
+            heapq.heappush(self._times, (time, number))
+            return number
+
+    def cancel(self, number: int) -> None:
+        self._jobs.pop(number, None)
+
+    def close(self) -> None:
+        with self._changed:
+            self._closed = True
+            self._changed.notify()
 
     def _work(self) -> None:
         while job := self._next():
-            job()
-            with self._mutex:
-                self._busy -= 1
+            try:
+                job()
+            except RuntimeError:  # No thread can start now.
+                self.plan(now() + 0.05, job)
+            del job
 
-    def _next(self) -> Callable[[], None] | None:
-        with self._mutex:
-            while self._changed.wait_for(lambda: self._jobs, IDLE_TIME):
-                if (delay := self._jobs[0][0] - now()) > 0:
-                    self._changed.wait(min(delay, LONGEST_SLEEP))
+    def _next(self) -> Job | None:
+        with self._changed:
+            end = now() + IDLE_TIME
+            while not self._closed and (self._jobs or now() < end):
+                if self._times and self._times[0][0] <= now():
+                    if job := self._jobs.pop(heapq.heappop(self._times)[1], None):
+                        return job
+                    end = now() + IDLE_TIME
                     continue
-                job = heapq.heappop(self._jobs)[2]
-                self._busy += 1
-                if self._jobs:
-                    self._call_thread()
-                return job
-            self._threads -= 1
+                self._alarm = min(self._times[0][0] if self._times else math.inf, now() + LONGEST_SLEEP)
+                self._changed.wait(self._alarm - now())
+            self._alarm = math.inf
             return None

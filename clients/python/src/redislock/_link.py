@@ -1,26 +1,24 @@
 """What all locks of a client share within one process."""
 
 import os
-from typing import Literal
+from typing import Any
 
-from ._lane import Lane
+from ._client import Address
+from ._lane import Lane, Timer
 from ._notices import Notices
-from ._servers import Address, Client, Cluster, servers_of
-
-Purpose = Literal["wait", "hold", "guard"]
+from ._servers import Purpose, Servers
 
 
 class Link:
     """The connections and threads of a client."""
 
-    def __init__(self, client: Client) -> None:
-        self.servers = servers_of(client)
-        self.notices = Notices(self.servers)
-        # In a cluster, the message of a grant would need a channel in the slot of its key.
-        self.hears_grants = not isinstance(self.servers, Cluster)
-        self.reached = False  # a server has answered at least once
+    def __init__(self, servers: Servers) -> None:
+        self.servers, self.notices, self.timer = servers, Notices(servers), Timer()
+        self.claims: set[Any] = set()  # those that the server may know
+        self.closing = self.closed = False
+        self.halted = False  # a signal ends the process
         self._pid = os.getpid()
-        self._lanes: dict[tuple[Address, Purpose], Lane] = {}
+        self._lanes: dict[tuple[Address | None, Purpose], Lane] = {}
 
     @property
     def inherited(self) -> bool:
@@ -28,6 +26,16 @@ class Link:
         return self._pid != os.getpid()
 
     def lane(self, key: bytes, purpose: Purpose) -> Lane:
-        """Lanes are separate, so that neither waiters nor a silent master delay the extension of other leases."""
-        name = self.servers.address(key), purpose
+        """Lanes are separate, so that neither requests nor a silent master delay the extension of other leases."""
+        name = self.servers.masters.last(key), purpose
         return self._lanes.get(name) or self._lanes.setdefault(name, Lane())
+
+    def close(self) -> None:
+        """Ends the threads and connections."""
+        self.closed = True
+        self.claims.clear()
+        self.notices.closed.set()
+        self.timer.close()
+        for lane in list(self._lanes.values()):
+            lane.close()
+        self.servers.close()

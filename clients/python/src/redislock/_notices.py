@@ -1,105 +1,184 @@
 """Listens for the messages of NOTIFY."""
 
 import threading
-import time
-from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, Protocol
 
-import redis
-
-from ._lane import IDLE_TIME
+from ._client import Address
+from ._clock import now
+from ._errors import code, doubts_master, is_temporary
+from ._lane import IDLE_TIME, start_thread
+from ._masters import Cluster
 from ._owners import new_owner
-from ._servers import REPLY_TIMEOUT, Address, Servers
+from ._servers import GLANCE, Servers
 
-RECONNECT_PAUSE = 0.025
+RECONNECT_PAUSE = 0.05
 REFUSED_PAUSE = 10.0
+SHARD_GLANCE = 0.02  # how soon a subscription gets a new shard channel
 
-Wake = Callable[[], None]
+
+class Listener(Protocol):
+    """A request or a hold."""
+
+    owner: bytes
+    address: Address | None  # the master that has answered last
+    channel: bytes  # the channel that this master knows
+
+    def wake(self) -> None: ...
 
 
 class Notices:
-    """Wakes requests when they should ask again. It has one subscription for each master that is in use."""
+    """Wakes listeners when they should ask again. It has one subscription for each master that is in use."""
 
     def __init__(self, servers: Servers) -> None:
-        self.channel = new_owner("grants")
+        self.servers, self.channel = servers, new_owner("grants")
         self.refused = False  # the server does not accept NOTIFY
-        self._servers = servers
+        self.closed = threading.Event()
         self._mutex = threading.Lock()
-        self._owners: dict[bytes, dict[Wake, Address]] = {}
-        self._subscribed: dict[Address, bool] = {}  # an entry for each thread
+        self._owners: dict[bytes, list[Listener]] = {}
+        self._subscriptions: dict[Address, _Subscription] = {}
 
-    def join(self, owner: bytes, wake: Wake, address: Address) -> None:
+    def join(self, listener: Listener) -> None:
         """Registers a request before it is sent, because a message can overtake the reply."""
         with self._mutex:
-            self._owners.setdefault(owner, {})[wake] = address
+            self._owners.setdefault(listener.owner, []).append(listener)
 
-    def leave(self, owner: bytes, wake: Wake) -> None:
+    def leave(self, listener: Listener) -> None:
         with self._mutex:
-            requests = self._owners.get(owner, {})
-            requests.pop(wake, None)
-            if not requests:
-                self._owners.pop(owner, None)
+            if others := [other for other in self._owners.pop(listener.owner, ()) if other is not listener]:
+                self._owners[listener.owner] = others
 
-    def listen(self, address: Address) -> bool:
-        """Subscribes in the background if necessary, and tells whether messages arrive already."""
+    def queue_channel(self, key: bytes) -> bytes:
+        """Returns the channel for a waiter. In a cluster, it must be in the slot of the key."""
+        masters = self.servers.masters
+        return masters.tag(key) + self.channel if isinstance(masters, Cluster) else self.channel
+
+    def hears(self, address: Address | None, channel: bytes) -> bool:
+        subscription = None if address is None else self._subscriptions.get(address)
+        return subscription is not None and channel in subscription.channels
+
+    def listen(self, address: Address, channel: bytes) -> None:
+        """Subscribes in the background if necessary, and then wakes the listeners of the channel."""
         with self._mutex:
-            if self.refused:
-                return False
-            if address not in self._subscribed:
-                threading.Thread(target=self._run, args=[address], name="redislock", daemon=True).start()
-            return self._subscribed.setdefault(address, False)
-
-    def _run(self, address: Address) -> None:
-        while self._is_needed(address):
-            try:
-                self._subscribe(address)
-            except (redis.ResponseError, redis.AuthenticationError):
-                time.sleep(REFUSED_PAUSE)
-            except Exception:  # A credential provider can raise anything.
-                time.sleep(RECONNECT_PAUSE)
-            else:
-                return
-
-    def _is_needed(self, address: Address) -> bool:
-        """After the answer False, the thread must end."""
-        with self._mutex:
-            if not self.refused and any(address in requests.values() for requests in self._owners.values()):
-                return True
-            del self._subscribed[address]
-            return False
-
-    def _subscribe(self, address: Address) -> None:
-        connection = self._servers.connection(address, REPLY_TIMEOUT)
-        try:
-            while True:
-                # A repeated SUBSCRIBE finds a dead connection, and needs no permission for PING.
-                connection.send_command("SUBSCRIBE", self.channel)
-                self._receive(connection)
-                self._set_subscribed(address, True)
-                while connection.can_read(IDLE_TIME):
-                    self._receive(connection)
-                if not self._is_needed(address):
+            if not (subscription := self._subscriptions.get(address)):
+                subscription = _Subscription(self, address)
+                try:
+                    start_thread(subscription.run)
+                except RuntimeError:  # At the system's limit of threads, waiters poll.
                     return
-        except Exception:
-            self._set_subscribed(address, False)
-            raise
-        finally:
-            connection.disconnect()
+                self._subscriptions[address] = subscription
+            subscription.wanted.add(channel)
 
-    def _receive(self, connection: Any) -> None:
-        kind, _, owner = connection.read_response()
-        if kind == b"message":
-            with self._mutex:
-                requests = list(self._owners.get(owner, ()))
-            for wake in requests:
-                wake()
-
-    def _set_subscribed(self, address: Address, subscribed: bool) -> None:
-        """Wakes everybody after a change, because messages may be missing, or the master may be another one."""
+    def wake(self, *, owner: bytes | None = None, channel: bytes | None = None) -> None:
         with self._mutex:
-            if self._subscribed[address] == subscribed:
+            groups = [self._owners.get(owner, [])] if owner else self._owners.values()
+            listeners = [each for group in groups for each in group if channel in (None, each.channel)]
+        for listener in listeners:
+            with suppress(RuntimeError):  # No thread can start now.
+                listener.wake()
+
+    def review(self, subscription: "_Subscription") -> set[bytes]:
+        """Returns the channels that were in use since the last review. If there are none, the subscription must end."""
+        with self._mutex:
+            listeners = (each for group in self._owners.values() for each in group)
+            current = {each.channel for each in listeners if each.address == subscription.address}
+            used, subscription.wanted = subscription.wanted | current, current
+            if self.refused or not used:
+                del self._subscriptions[subscription.address]
+                return set()
+            return used
+
+
+class _Subscription:
+    """One connection to a master. Only its own thread uses it."""
+
+    def __init__(self, notices: Notices, address: Address) -> None:
+        self.address = address
+        self.wanted: set[bytes] = set()
+        self.channels: set[bytes] = set()  # those whose messages arrive
+        self._notices, self._servers = notices, notices.servers
+        self._connection: Any = None
+
+    def run(self) -> None:
+        review_at, pause = now() + IDLE_TIME, 0.0
+        while not self._notices.closed.wait(pause):
+            try:
+                if now() >= review_at:
+                    if not (used := self._notices.review(self)):
+                        break
+                    review_at = now() + IDLE_TIME
+                    self._keep_only(used)
+                self._serve(review_at)
+                pause = 0
+            except Exception as error:  # A credential provider can raise anything.
+                pause = RECONNECT_PAUSE if is_temporary(error, reached=True) else REFUSED_PAUSE
+                if self._disconnect():
+                    self._servers.masters.doubt(self.address)
+                    self._notices.wake()  # Messages may be missing, or the master may be another one.
+        self._disconnect()
+
+    def _disconnect(self) -> bool:
+        """Tells whether messages have arrived until now."""
+        connection, channels, self._connection, self.channels = self._connection, self.channels, None, set()
+        if connection:
+            connection.disconnect()
+        return bool(channels)
+
+    def _serve(self, end: float) -> None:
+        plain, connector = self._notices.channel, self._servers.connector
+        self._connection = self._connection or connector.connect(self.address, decode_responses=False)
+        # A repeated SUBSCRIBE finds a dead connection, and needs no permission for PING.
+        self._command(b"subscribe", plain)
+        if plain not in self.channels:
+            self.channels.add(plain)
+            self._notices.wake()
+        refused: set[bytes] = set()
+        while now() < end and not self._notices.closed.is_set():
+            for channel in self.wanted.copy() - self.channels - refused:
+                if not self._add_shard(channel):
+                    refused.add(channel)
+            if self._connection.can_read(SHARD_GLANCE if connector.is_cluster else GLANCE):
+                self._receive()
+
+    def _add_shard(self, channel: bytes) -> bool:
+        """A waiter is told on a shard channel, and the holder that it becomes on a plain one of the same name."""
+        if not (self._try(b"ssubscribe", channel) and self._try(b"subscribe", channel)):
+            return False
+        self.channels.add(channel)
+        self._notices.wake(channel=channel)
+        return True
+
+    def _keep_only(self, used: set[bytes]) -> None:
+        for channel in self.channels - used - {self._notices.channel}:
+            self.channels.discard(channel)
+            self._try(b"sunsubscribe", channel)
+            self._try(b"unsubscribe", channel)
+
+    def _try(self, verb: bytes, channel: bytes) -> bool:
+        """Tells whether the server accepts a command. It refuses if the slot has moved, or by an ACL."""
+        try:
+            self._command(verb, channel)
+        except Exception as error:
+            if not code(error):
+                raise
+            if doubts_master(error):
+                self._servers.masters.doubt(self.address)
+            return False
+        return True
+
+    def _command(self, verb: bytes, channel: bytes) -> None:
+        self._connection.send_command(verb, channel)
+        while self._connection.can_read(self._servers.connector.timeout):
+            if self._receive() == (verb, channel):
                 return
-            self._subscribed[address] = subscribed
-            everybody = [wake for requests in self._owners.values() for wake in requests]
-        for wake in everybody:
-            wake()
+        raise self._servers.connector.silence()
+
+    def _receive(self) -> tuple[bytes, bytes]:
+        kind, channel, owner = self._connection.read_response()
+        if kind in (b"message", b"smessage"):
+            self._notices.wake(owner=owner)
+        elif kind == b"sunsubscribe" and channel in self.channels:  # The slot has moved.
+            self.channels.discard(channel)
+            self._servers.masters.doubt(self.address)
+            self._notices.wake(channel=channel)
+        return kind, channel

@@ -6,6 +6,9 @@ import sys
 from dataclasses import dataclass, field
 from typing import TypedDict
 
+Key = str | bytes
+Word = str | bytes | int | float
+
 
 class Options(TypedDict, total=False):
     """The keyword arguments of a lock. All times are in seconds."""
@@ -39,7 +42,7 @@ class Settings:
     at_least: float = 0
 
     def __post_init__(self) -> None:
-        _check_seconds("ttl", self.ttl, least=0.1)
+        _check_seconds("ttl", self.ttl, least=0.01)
         _check_seconds("cooldown", self.cooldown)
         _check_seconds("at_least", self.at_least)
         if self.wait is not None:
@@ -51,17 +54,19 @@ class Settings:
         if not isinstance(self.name, str):
             raise TypeError(f"name must be a string, not {self.name!r}")
 
+    def mode_words(self) -> list[object]:
+        """Returns the arguments of LOCK.ACQUIRE that allow several holders."""
+        return ["SHARED"] if self.shared else ["LIMIT", self.limit] if self.limit else []
+
     def acquire_words(self) -> list[object]:
         """Returns the arguments of LOCK.ACQUIRE that follow the owner."""
         # A first lease that covers at_least survives a crash, and the server refuses too long a time before the work.
-        words: list[object] = [milliseconds(max(self.ttl, self.at_least))]
-        if self.shared:
-            words += ["SHARED"]
-        if self.limit:
-            words += ["LIMIT", self.limit]
-        if self.cooldown:
-            words += ["COOLDOWN", milliseconds(self.cooldown)]
-        return words
+        words = [milliseconds(max(self.ttl, self.at_least)), *self.mode_words()]
+        return [*words, "COOLDOWN", milliseconds(self.cooldown)] if self.cooldown else words
+
+    @property
+    def most_holders(self) -> int:
+        return 4096 if self.shared else self.limit or 1
 
 
 def milliseconds(seconds: float) -> int:

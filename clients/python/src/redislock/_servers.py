@@ -1,142 +1,249 @@
-"""Reaches the servers of a redis-py client through connections of the package.
+"""Sends commands to the masters, each exactly once."""
 
-The client's own connections will not do. They repeat writes after a lost reply, the work can use up their pool, and
-those of asyncio stop with their event loop, before the locks are released.
-"""
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import suppress
+from typing import Any, Literal
 
-import threading
-from typing import Any
+from ._client import Address, Connector, time_limit
+from ._clock import now
+from ._errors import code, doubts_master
+from ._masters import masters_of
 
-import redis
-import redis.asyncio
-from redis.backoff import NoBackoff
-from redis.cluster import ClusterNode
-from redis.exceptions import SlotNotCoveredError
-from redis.retry import Retry
+CALLER_CONNECTIONS = 8  # for threads that send their own commands
+LOOP_CONNECTIONS = 16  # for the tasks of an event loop, to each master
+REDIRECTS = 5
+GLANCE = 0.1  # how soon a thread that waits for a socket notices that it should stop
 
-Client = redis.Redis | redis.RedisCluster | redis.asyncio.Redis | redis.asyncio.RedisCluster
-# The master of a key. None stands for a single server, and for a master that is not known yet.
-Address = tuple[str, int] | None
+Purpose = Literal["request", "extension"]
 
-REPLY_TIMEOUT = 3.0
-_COPIED = {
-    *("host", "port", "path", "db", "client_name"),
-    *("username", "password", "credential_provider"),
-    *("encoding", "encoding_errors", "decode_responses"),
-}
+
+class Call:
+    """A command and its outcome. It is worth sending or awaiting for `time_left()` more seconds."""
+
+    reply: Any = None
+    error: Exception | None = None
+    done = False
+    address: Address = ()
+    sent_at = 0.0
+
+    def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float]) -> None:
+        self.key, self.words, self.time_left = key, words, time_left
+
+    def result(self) -> Any:
+        if self.error:
+            raise self.error
+        return self.reply
 
 
 class Servers:
-    """A single server. The subclasses have several."""
+    """The connections of a client. A caller uses them itself if it can, which saves two changes of the thread."""
 
-    def __init__(self, kind: type, given: dict[str, Any]) -> None:
-        if not kind.__module__.startswith("redis."):
-            raise TypeError(f"redislock opens its own connections, and cannot use the class {kind.__name__}")
-        self._tls = issubclass(kind, redis.SSLConnection | redis.asyncio.SSLConnection) or bool(given.get("ssl"))
-        self._kind: Any = redis.SSLConnection if self._tls else redis.Connection
-        if given.get("path"):
-            self._kind = redis.UnixDomainSocketConnection
-        self._settings = {
-            name: value
-            for name, value in given.items()
-            if value is not None and (name in _COPIED or (self._tls and name.startswith("ssl_")))
-        }
-        for name in "socket_timeout", "socket_connect_timeout":
-            self._settings[name] = min(given.get(name) or REPLY_TIMEOUT, REPLY_TIMEOUT)
-        self._settings.update(protocol=2, retry=Retry(NoBackoff(), 0))
-        self._client: Any = None
-        self._opening = threading.Lock()
+    def __init__(self, connector: Connector) -> None:
+        self.connector, self.masters = connector, masters_of(connector)
+        self.reached = False  # a server has answered at least once
+        self._closed = False
+        self._idle: dict[tuple[Address | None, Purpose], list[Any]] = defaultdict(list)
+        self._callers: set[Call] = set()
+        self._loops: dict[asyncio.AbstractEventLoop, _LoopPool] = {}
 
-    def client(self) -> Any:
-        """Returns the package's own client. It is made at the first request, because a cluster client connects."""
-        with self._opening:
-            if self._client is None:
-                self._client = self._open()
-            return self._client
-
-    def _open(self) -> Any:
-        return redis.Redis.from_pool(redis.ConnectionPool(connection_class=self._kind, **self._settings))
-
-    def address(self, key: bytes) -> Address:
-        """Returns the last known master of the key, without a request."""
-        return None
-
-    def send(self, key: bytes, *words: object) -> Any:
-        """Sends a command to the master of the key, exactly once."""
+    def try_send(self, call: Call) -> None:
+        """Completes the call if a connection is ready. Opening one could take longer than the caller may wait."""
+        address = self.masters.known(call.key)
+        if address is None or self.connector.is_async or len(self._callers) >= CALLER_CONNECTIONS:
+            return
         try:
-            return self.client().execute_command(*words)
-        except redis.TimeoutError:
-            # The idle connections are probably dead too, and each of them would cost another timeout.
-            self.client().connection_pool.disconnect(inuse_connections=False)
+            self._callers.add(call)
+            if connection := self._take(address, "request"):
+                call.reply, call.done = self._exchange(connection, address, "request", call), True
+        except Exception as error:
+            self._record(call, address, error)
+        finally:
+            self._callers.discard(call)
+
+    async def try_send_async(self, call: Call) -> None:
+        """Completes the call in the running loop, if the client is made for that and the master is known."""
+        address = self.masters.known(call.key)
+        if address is None or not self.connector.is_async or self._closed:
+            return
+        loop = asyncio.get_running_loop()
+        if not (pool := self._loops.get(loop)):
+            self._loops = {other: pool for other, pool in self._loops.items() if not other.is_closed()}
+            pool = self._loops[loop] = _LoopPool(self.connector, self.masters.doubt)
+            await anext(pool.lifetime)
+        try:
+            call.reply, call.done = await pool.exchange(address, call), True
+            self.reached = True
+        except Exception as error:
+            self._record(call, address, self.connector.silence() if isinstance(error, asyncio.TimeoutError) else error)
+
+    def send(self, call: Call, purpose: Purpose) -> None:
+        """Completes the call in a thread of the package. It connects, and follows the redirections of a cluster."""
+        for _ in range(REDIRECTS):
+            address, asking = None, bool(call.error and code(call.error) == "ASK")
+            try:
+                address = self._target(call, purpose)
+                if not (connection := self._take(address, purpose)):
+                    address = self._target(call, purpose)  # A closed connection casts doubt on the master.
+                    connection = self.connector.connect(address)
+                call.reply, call.error = self._exchange(connection, address, purpose, call, asking), None
+                break
+            except Exception as error:
+                self._record(call, address, error)
+                if call.done:
+                    break
+        call.done = True
+
+    def close(self) -> None:
+        """Closes the idle connections. Those in use close after their command."""
+        self._closed = True
+        for address, _ in list(self._idle):
+            self._drop(address)
+        for loop, pool in list(self._loops.items()):
+            with suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(pool.close_soon)
+
+    def _target(self, call: Call, purpose: Purpose) -> Address:
+        if self._closed or call.time_left() <= 0:
+            raise self.connector.silence()
+        if call.error:
+            host, _, port = str(call.error).rpartition(" ")[2].rpartition(":")
+            return self.masters.parse(host, int(port), call.address)
+        try:
+            return self.masters.find(call.key)
+        except Exception:
+            # As with the client, an open connection serves on while no sentinel answers.
+            if (last := self.masters.last(call.key)) and self._idle[last, purpose]:
+                return last
             raise
 
-    def connection(self, address: Address, timeout: float) -> Any:
-        """Returns a connection outside the pool."""
-        settings = dict(self._settings, socket_timeout=timeout, socket_connect_timeout=timeout, decode_responses=False)
-        if address:
-            settings["host"], settings["port"] = address
-        elif type(self) is not Servers:
-            raise redis.ConnectionError("the master is not known")
-        return self._kind(**settings)
-
-
-class Sentinels(Servers):
-    """The master that Sentinel names."""
-
-    def __init__(self, pool: Any) -> None:
-        if not pool.is_master:
-            raise ValueError("locks need the master: use Sentinel.master_for")
-        super().__init__(pool.connection_class, pool.connection_kwargs)
-        self._given = pool
-
-    def _open(self) -> Any:
-        given = self._given.sentinel_manager
-        manager = redis.Sentinel([], given.min_other_sentinels, force_master_ip=given._force_master_ip)
-        manager.sentinels = [servers_of(sentinel).client() for sentinel in given.sentinels]
-        return manager.master_for(self._given.service_name, **self._settings, ssl=self._tls)
-
-    def address(self, key: bytes) -> Address:
-        return self._client.connection_pool.master_address if self._client else None
-
-
-class Cluster(Servers):
-    """The masters of a cluster."""
-
-    def __init__(self, client: Any) -> None:
-        given: dict[str, Any] = {**client.get_connection_kwargs(), "host": None, "port": None, "db": None}
-        super().__init__(given.get("connection_class", redis.Connection), given)
-        self._given = client.nodes_manager
-
-    def _open(self) -> Any:
-        return redis.RedisCluster(
-            startup_nodes=[ClusterNode(node.host, node.port) for node in list(self._given.startup_nodes.values())],
-            address_remap=self._given.address_remap,
-            dynamic_startup_nodes=getattr(self._given, "_dynamic_startup_nodes", True),
-            require_full_coverage=False,
-            ssl=self._tls,
-            **self._settings,
-        )
-
-    def address(self, key: bytes) -> Address:
-        nodes = self._client and self._client.nodes_manager.slots_cache.get(self._client.keyslot(key))
-        return (nodes[0].host, nodes[0].port) if nodes else None
-
-    def send(self, key: bytes, *words: object) -> Any:
-        client = self.client()
+    def _take(self, address: Address, purpose: Purpose) -> Any:
+        """Returns an idle connection that the server has not closed, or None."""
         try:
-            return client.execute_command(*words, target_nodes=client.get_node_from_key(key))
-        except SlotNotCoveredError:
-            client.nodes_manager.initialize()
+            connection = self._idle[address, purpose].pop()
+        except IndexError:
+            return None
+        with suppress(Exception):
+            if not connection.can_read(0):
+                return connection
+        connection.disconnect()
+        self.masters.doubt(address)
+        return self._take(address, purpose)
+
+    def _exchange(self, connection: Any, address: Address, purpose: Purpose, call: Call, asking: bool = False) -> Any:
+        reusable = False
+        try:
+            if asking:
+                connection.send_command("ASKING")
+                self._read(connection, call)
+            if call.time_left() <= 0:
+                reusable = not asking
+                raise self.connector.silence()
+            call.address, call.sent_at = address, now()
+            connection.send_command(*call.words)
+            reply = self._read(connection, call)
+            self.reached = reusable = True
+            return reply
+        except Exception as error:
+            reusable = reusable or _leaves_connection(error)
+            if not reusable and (call.time_left() > 0 or purpose == "extension"):
+                self._drop(address)  # The idle connections are probably dead too, and each would cost a timeout.
             raise
+        finally:
+            if reusable and not self._closed:
+                self._idle[address, purpose].append(connection)
+            else:
+                connection.disconnect()
+
+    def _read(self, connection: Any, call: Call) -> Any:
+        end = now() + self.connector.timeout
+        while not connection.can_read(max(0.001, min(GLANCE, call.time_left()))):
+            if call.time_left() <= 0 or now() >= end or self._closed:
+                raise self.connector.silence()
+        return connection.read_response()
+
+    def _record(self, call: Call, address: Address | None, error: Exception) -> None:
+        self.reached |= bool(code(error))
+        call.error, call.done = error, not (self.connector.is_cluster and code(error) in ("MOVED", "ASK"))
+        if address is not None and doubts_master(error):
+            self.masters.doubt(address)
+
+    def _drop(self, address: Address | None) -> None:
+        for idle in self._idle[address, "request"], self._idle[address, "extension"]:
+            with suppress(IndexError):
+                while True:
+                    idle.pop().disconnect()
 
 
-def servers_of(client: Client) -> Servers:
-    """Copies the settings of a client, without a request."""
-    if isinstance(client, redis.RedisCluster | redis.asyncio.RedisCluster):
-        return Cluster(client)
-    if not isinstance(client, redis.Redis | redis.asyncio.Redis):
-        raise TypeError(f"expected a client of redis-py, such as redis.Redis(), not {type(client).__name__}")
-    pool = client.connection_pool
-    if isinstance(pool, redis.SentinelConnectionPool | redis.asyncio.SentinelConnectionPool):
-        return Sentinels(pool)
-    return Servers(pool.connection_class, pool.connection_kwargs)
+def _leaves_connection(error: Exception) -> bool:
+    """After READONLY, the name of a single server may stand for another host."""
+    return code(error) not in ("", "LOADING", "READONLY", "UNBLOCKED")
+
+
+class _LoopPool:
+    """The connections of one event loop."""
+
+    def __init__(self, connector: Connector, doubt: Callable[[Address], None]) -> None:
+        self._connector, self._doubt = connector, doubt
+        self._idle: dict[Address, list[Any]] = defaultdict(list)
+        self._turns: dict[Address, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(LOOP_CONNECTIONS))
+        self._open: set[Any] = set()
+        self._closing: asyncio.Future[None] | None = None
+        self.lifetime = self._live()
+
+    async def _live(self) -> AsyncGenerator[None]:
+        """A loop closes its generators when it shuts down, and has no other way to tell of that."""
+        try:
+            yield
+        finally:
+            await self._close(*self._open)
+
+    def close_soon(self) -> None:
+        self._closing = asyncio.ensure_future(self._close(*self._open))
+
+    async def exchange(self, address: Address, call: Call) -> Any:
+        turns = self._turns[address]
+        if turns.locked():
+            async with time_limit(min(call.time_left(), 1e6)):
+                await turns.acquire()
+        else:
+            await turns.acquire()
+        connection, reusable = None, False
+        try:
+            async with time_limit(min(call.time_left(), self._connector.timeout)):
+                if call.time_left() <= 0:
+                    raise self._connector.silence()
+                connection = await self._take(address)
+                call.address, call.sent_at = address, now()
+                await connection.send_command(*call.words)
+                reply = await connection.read_response()
+            reusable = True
+            return reply
+        except Exception as error:
+            reusable = _leaves_connection(error)
+            if not reusable and call.time_left() > 0:
+                await self._close(*self._idle.pop(address, ()))
+            raise
+        finally:
+            turns.release()
+            if connection and reusable:
+                self._idle[address].append(connection)
+            elif connection:
+                await self._close(connection)
+
+    async def _take(self, address: Address) -> Any:
+        while self._idle[address]:
+            connection = self._idle[address].pop()
+            with suppress(Exception):
+                if not await (getattr(connection, "can_read", None) or connection.can_read_destructive)():
+                    return connection
+            self._doubt(address)
+            await self._close(connection)
+        self._open.add(connection := await self._connector.connect_async(address))
+        return connection
+
+    async def _close(self, *connections: Any) -> None:
+        for connection in connections:
+            self._open.discard(connection)
+            await connection.disconnect(nowait=True)

@@ -1,0 +1,164 @@
+"""Makes connections as the user's client makes them.
+
+The client's own connections will not do. They repeat writes after a lost reply, the work can use up their pool, and
+those of asyncio stop with their event loop.
+"""
+
+import asyncio
+import inspect
+import selectors
+import socket
+import sys
+from collections.abc import Awaitable
+from contextlib import suppress
+from typing import Any, Protocol
+
+if sys.version_info >= (3, 11, 3):
+    from asyncio import timeout
+else:
+    from async_timeout import timeout  # redis-py installs it.
+
+time_limit = timeout
+
+REPLY_TIMEOUT = 3.0
+OLDEST_VERSION = 6
+
+# The host and the port of a server. It is empty for the address in the client's settings.
+Address = tuple[str, int] | tuple[()]
+
+# The beginnings of the names of settings for repeated commands, and for features of RESP3.
+_UNWANTED = ("retry", "health_check", "parser_class", "maint", "oss_cluster_maint", "cache", "client_cache")
+
+
+class Client(Protocol):
+    """A client of redis-py or valkey-py, blocking or for asyncio."""
+
+    def get_encoder(self) -> Any: ...
+
+
+def library_of(kind: type) -> tuple[Any, bool, bool]:
+    """Returns the library of a class of clients, whether it is for asyncio, and whether it is for a cluster."""
+    for name in "redis", "redis.asyncio", "valkey", "valkey.asyncio":
+        library, module = name.partition(".")[0], sys.modules.get(name)
+        single, cluster = (getattr(module, library.title() + suffix, ()) for suffix in ("", "Cluster"))
+        if issubclass(kind, (single, cluster)):
+            version = sys.modules[library].__version__
+            if int(version.partition(".")[0]) < OLDEST_VERSION:
+                raise TypeError(f"redislock needs {library}-py {OLDEST_VERSION} or newer, not {version}")
+            return sys.modules[library], name != library, issubclass(kind, cluster)
+    raise TypeError(f"expected a client of redis-py or valkey-py, not {kind.__name__}; tests can use MemoryLocks")
+
+
+class Connector:
+    """Knows the kind of a client, without a request."""
+
+    def __init__(self, client: Any) -> None:
+        self.client = client
+        self.library, self.is_async, self.is_cluster = library_of(type(client))
+        # A pool, or a node of a cluster for asyncio. Both have a class and arguments for connections.
+        self._model: Any
+        if self.is_cluster:
+            node = next(iter(client.nodes_manager.startup_nodes.values()))
+            getter = f"get_{self.library.__name__}_connection"
+            self._model = node if self.is_async else getattr(client, getter)(node).connection_pool
+        else:
+            self._model = client.connection_pool
+        self.has_sentinels = hasattr(self._model, "sentinel_manager")
+        if self.has_sentinels and not self._model.is_master:
+            raise ValueError("locks need the master: use Sentinel.master_for")
+        self.timeout: float = own_settings(self._model)["socket_timeout"]
+
+    def connect(self, address: Address, timeout: float = REPLY_TIMEOUT, **settings: object) -> Any:
+        """Returns an open connection that blocks."""
+        if self.is_async:
+            return _Blocking(self.connect_async(address, timeout, **settings))
+        connection = self._make(address, {**own_settings(self._model, timeout), **settings})
+        self._open(connection, address)
+        return connection
+
+    async def connect_async(self, address: Address, timeout: float = REPLY_TIMEOUT, **settings: object) -> Any:
+        """Returns an open connection for the running loop. The caller must limit the time of each command."""
+        connection = self._make(address, {**own_settings(self._model, timeout), "socket_timeout": None, **settings})
+        try:
+            async with time_limit(timeout):
+                await self._open(connection, address)
+        except BaseException as error:
+            await connection.disconnect(nowait=True)
+            raise (self.silence() if isinstance(error, asyncio.TimeoutError) else error) from error.__cause__
+        return connection
+
+    def silence(self) -> Exception:
+        error: Exception = self.library.TimeoutError("the server has not answered")
+        return error
+
+    def _make(self, address: Address, settings: dict[str, Any]) -> Any:
+        if address:
+            settings["host"], settings["port"] = address
+        return self._model.connection_class(**settings)
+
+    def _open(self, connection: Any, address: Address) -> Any:
+        return connection.connect_to(address) if self.has_sentinels else connection.connect()
+
+
+def own_settings(pool: Any, timeout: float = REPLY_TIMEOUT) -> dict[str, Any]:
+    """Returns all settings of a pool, changed so that a command is sent once, and its reply is awaited briefly."""
+    settings = {name: value for name, value in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
+    for name in "socket_timeout", "socket_connect_timeout":
+        settings[name] = min(settings.get(name) or timeout, timeout)
+    return {**settings, "protocol": 2}
+
+
+class PrivateLoop(asyncio.SelectorEventLoop):
+    """Runs code for asyncio in the thread that calls `finish`."""
+
+    def __init__(self) -> None:
+        # A forked child would share an epoll object, and change it at its exit.
+        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        """Needs no executor, which would refuse its work after the end of the main thread."""
+        return socket.getaddrinfo(host, port, **options)
+
+    def finish(self, result: Any) -> Any:
+        return self.run_until_complete(result) if inspect.isawaitable(result) else result
+
+
+class _Blocking:
+    """Gives a connection for asyncio the methods of one that blocks, so that the package's threads can use it."""
+
+    def __init__(self, opening: Awaitable[Any]) -> None:
+        self._loop = PrivateLoop()
+        self._reading: asyncio.Task[Any] | None = None
+        try:
+            self._connection = self._loop.finish(opening)
+        except BaseException:
+            self._close_loop()
+            raise
+
+    def send_command(self, *words: object) -> None:
+        self._loop.finish(asyncio.wait_for(self._connection.send_command(*words), REPLY_TIMEOUT))
+
+    def can_read(self, timeout: float) -> bool:
+        self._reading = self._reading or self._loop.create_task(
+            self._connection.read_response(disconnect_on_error=False)
+        )
+        self._loop.finish(asyncio.wait([self._reading], timeout=timeout))
+        return self._reading.done()
+
+    def read_response(self) -> Any:
+        """Returns the reply that `can_read` has found."""
+        reading, self._reading = self._reading, None
+        assert reading
+        return reading.result()
+
+    def disconnect(self) -> None:
+        if self._reading:
+            self._reading.cancel()
+            with suppress(Exception, asyncio.CancelledError):
+                self._loop.finish(self._reading)
+        self._loop.finish(self._connection.disconnect(nowait=True))
+        self._close_loop()
+
+    def _close_loop(self) -> None:
+        self._loop.finish(asyncio.sleep(0.001))  # A transport closes its socket in a later turn.
+        self._loop.close()

@@ -1,0 +1,168 @@
+"""Finds the master of a key."""
+
+import copy
+import random
+import threading
+from array import array
+from binascii import crc_hqx
+from contextlib import closing
+from functools import cache
+from typing import Any
+
+from ._client import Address, Connector, PrivateLoop, own_settings
+from ._clock import now
+
+SLOTS = 16384
+FRESH = 0.02  # how long the outcome of a search serves all who ask
+
+
+class Masters:
+    """A single server. The subclasses have several."""
+
+    def __init__(self, connector: Connector) -> None:
+        self._connector = connector
+
+    def last(self, key: bytes) -> Address | None:
+        """Returns the last known master, without a request."""
+        return ()
+
+    def known(self, key: bytes) -> Address | None:
+        """Returns the last known master, unless it is in doubt."""
+        return ()
+
+    def find(self, key: bytes) -> Address:
+        """Returns the master, and asks for it if necessary."""
+        return ()
+
+    def doubt(self, address: Address) -> None:
+        """Makes `find` ask again for the keys of this server."""
+
+    def parse(self, host: str, port: int, sender: Address) -> Address:
+        """Returns the address at which this client reaches a server that another one has named."""
+        return host, port
+
+
+class _Changing(Masters):
+    def __init__(self, connector: Connector) -> None:
+        super().__init__(connector)
+        self._doubted: set[Address] = set()
+        self._mutex = threading.Lock()
+        self._searched_at = -FRESH
+        self._failure: Exception | None = None
+
+    def known(self, key: bytes) -> Address | None:
+        address = self.last(key)
+        return None if address in self._doubted else address
+
+    def find(self, key: bytes) -> Address:
+        if address := self.known(key):
+            return address
+        with self._mutex:
+            if now() > self._searched_at + FRESH:
+                try:
+                    self._search()
+                    self._failure, self._doubted = None, set()
+                except Exception as error:
+                    self._failure = error
+                self._searched_at = now()
+            if self._failure:
+                raise copy.copy(self._failure) from self._failure.__cause__
+            if address := self.last(key):
+                return address
+        raise self._connector.library.exceptions.ClusterDownError("no master serves the slot of the key")
+
+    def doubt(self, address: Address) -> None:
+        self._doubted.add(address)
+
+    def _search(self) -> None:
+        raise NotImplementedError
+
+
+class Sentinels(_Changing):
+    """The master that Sentinel names."""
+
+    def __init__(self, connector: Connector) -> None:
+        super().__init__(connector)
+        self._master: Address | None = None
+        self._pool = connector.client.connection_pool
+        self._manager = copy.copy(self._pool.sentinel_manager)
+        self._manager.sentinels = [self._twin(sentinel) for sentinel in self._manager.sentinels]
+
+    def last(self, key: bytes) -> Address | None:
+        return self._master
+
+    def _search(self) -> None:
+        with closing(PrivateLoop()) as loop:
+            try:
+                self._master = tuple(loop.finish(self._manager.discover_master(self._pool.service_name)))
+            finally:
+                for sentinel in self._manager.sentinels:
+                    loop.finish(sentinel.connection_pool.disconnect())
+
+    @staticmethod
+    def _twin(client: Any) -> Any:
+        pool = client.connection_pool
+        return type(client)(connection_pool=type(pool)(connection_class=pool.connection_class, **own_settings(pool)))
+
+
+class Cluster(_Changing):
+    """The masters of a cluster."""
+
+    def __init__(self, connector: Connector) -> None:
+        super().__init__(connector)
+        self._given = connector.client.nodes_manager
+        self._slots: list[Address | None] = [None] * SLOTS
+        self._nodes: list[Address] = []
+        self._slot = connector.client.keyslot
+
+    def last(self, key: bytes) -> Address | None:
+        return self._slots[self._slot(key)]  # type: ignore[no-any-return]
+
+    def tag(self, key: bytes) -> bytes:
+        """Returns a hash tag of the key's slot. Not every key can stand in braces."""
+        return b"{%d}" % _tags()[self._slot(key)]
+
+    def parse(self, host: str, port: int, sender: Address) -> Address:
+        address = (host or (sender[0] if sender else ""), port)
+        return tuple(self._given.address_remap(address)) if self._given.address_remap else address
+
+    def _search(self) -> None:
+        seeds = [(node.host, node.port) for node in list(self._given.startup_nodes.values())]
+        *others, last = sorted(dict.fromkeys(self._nodes + seeds), key=self._doubted.__contains__)
+        for node in others:
+            try:
+                return self._ask(node)
+            except Exception:
+                self.doubt(node)
+        return self._ask(last)
+
+    def _ask(self, node: Address) -> None:
+        connection = self._connector.connect(node, decode_responses=False)
+        try:
+            connection.send_command("CLUSTER", "SLOTS")
+            if not connection.can_read(self._connector.timeout):
+                raise self._connector.silence()
+            ranges = connection.read_response()
+        finally:
+            connection.disconnect()
+        slots: list[Address | None] = [None] * SLOTS
+        nodes: list[Address] = []
+        for first, last, *servers in ranges:
+            addresses = [self.parse((host or b"").decode(), port, node) for host, port, *_ in servers]
+            slots[first : last + 1] = addresses[:1] * (last + 1 - first)
+            nodes += addresses
+        random.SystemRandom().shuffle(nodes)  # A node can be cut off, so the next search begins anywhere.
+        self._slots, self._nodes = slots, nodes
+
+
+@cache
+def _tags() -> "array[int]":
+    """Returns a number in each slot. The numbers below 110,000 reach all slots."""
+    tags = array("i", [0]) * SLOTS
+    for number in range(110_000):
+        tags[crc_hqx(b"%d" % number, 0) % SLOTS] = number
+    return tags
+
+
+def masters_of(connector: Connector) -> Masters:
+    return (Cluster if connector.is_cluster else Sentinels if connector.has_sentinels else Masters)(connector)
