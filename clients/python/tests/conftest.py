@@ -2,14 +2,17 @@ import asyncio
 import inspect
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import pytest
 from processes import Process
-from servers import Server
-from support import Flavour, Proxy, Run, Start
+from servers import MODULE, Server
+from setups import SETUPS, Single
+
+Run = Callable[[str], Process]
+LONG = 600  # a lease that is never extended during a test
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -22,57 +25,28 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 
 
 @pytest.fixture
-def start(tmp_path: Path) -> Iterator[Start]:
-    servers: list[Server] = []
-
-    def start(*settings: str, **options: bool) -> Server:
-        servers.append(Server(tmp_path / str(len(servers)), *settings, **options))
-        return servers[-1]
-
-    yield start
-    for server in servers:
-        server.kill()
+def setup(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Single]:
+    with ExitStack() as cleanup:
+        yield SETUPS[getattr(request, "param", "single")](tmp_path, MODULE, cleanup)
 
 
 @pytest.fixture
-def server(start: Start) -> Server:
-    return start()
+def server(setup: Single) -> Server:
+    return setup.server
 
 
 @pytest.fixture
-def proxy(server: Server) -> Iterator[Proxy]:
-    proxy = Proxy(server.port)
-    yield proxy
-    proxy.close()
-
-
-@pytest.fixture(params=["threads", "asyncio"])
-def flavour(request: pytest.FixtureRequest) -> Flavour:
-    return Flavour(request.param)
-
-
-@pytest.fixture
-def locks(flavour: Flavour, server: Server) -> Any:
-    return flavour.connect(server.port)
-
-
-@pytest.fixture
-def run(server: Server) -> Iterator[Run]:
+def run(setup: Single) -> Run:
     """Starts a program in which `client` and `locks` exist."""
-    processes: list[Process] = []
     head = f"""
-        import asyncio, atexit, os, signal, sys, threading, time
-        late = []  # runs after the exit handler of the package
-        atexit.register(lambda: [job() for job in late])
-        import redis, redislock
-        client = redis.Redis("127.0.0.1", {server.port})
-        locks = redislock.Locks(client, ttl=600)
+        import asyncio, atexit, os, signal, sys, threading, time, redis, redislock
+        client = redis.Redis("127.0.0.1", {setup.server.port})
+        locks = redislock.Locks(client, ttl={LONG})
         """
 
     def run(program: str) -> Process:
-        processes.append(Process([sys.executable, "-uc", textwrap.dedent(head) + textwrap.dedent(program)]))
-        return processes[-1]
+        process = Process([sys.executable, "-uc", textwrap.dedent(head) + textwrap.dedent(program)])
+        setup.cleanup.callback(process.kill)
+        return process
 
-    yield run
-    for process in processes:
-        process.kill()
+    return run

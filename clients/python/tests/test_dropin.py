@@ -1,16 +1,17 @@
 """The replacement of redis.lock.Lock. Tests with `make` also run with the original."""
 
 import time
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
 import pytest
 import redis.asyncio
 import redis.lock
+import valkey
 from redis.exceptions import LockError, LockNotOwnedError
 from servers import Server, eventually
-from support import HOST, Start, holder
+from setups import HOST, Single
 
 import redislock
 
@@ -43,8 +44,10 @@ def test_timing(make: Any) -> None:
 
 def test_extend(make: Any, server: Server) -> None:
     def hundreds_left() -> Any:
-        left = server.call("PTTL", "k") if server.call("TYPE", "k") == "string" else holder(server)["ttl-ms"]
-        return round(left / 100_000)
+        ours = server.call("TYPE", "k") != "string"
+        return round(
+            (server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] if ours else server.call("PTTL", "k")) / 1e5
+        )
 
     with make(200) as lock:
         assert (lock.extend(300), hundreds_left()) == (True, 5)
@@ -73,34 +76,46 @@ def test_shares_a_key_with_the_original(server: Server) -> None:
     assert new.fencing_token is None
 
 
-def test_no_timeout_is_extended(server: Server) -> None:
-    with redislock.Lock(server.client, "k"):
-        eventually("extended", lambda: server.client.info("redislock")["redislock_extends"])
+def test_no_timeout_is_extended_or_fails(server: Server, monkeypatch: pytest.MonkeyPatch, caplog: Any) -> None:
+    monkeypatch.setattr("redislock._claim.Claim._valid_until", lambda _, asked: asked + 3)
+    lock = redislock.Lock(server.client, "k")
+    lock.acquire()
+    server.call("ACL", "SETUSER", "default", "-lock.extend")
+    lock.local.claim.wake()
+    eventually("the loss is logged", lambda: "was lost" in caplog.text)
+    with pytest.raises(redis.ResponseError, match="no permissions"):
+        redislock.Lock(server.client, "other").acquire()
+    assert not server.call("EXISTS", "other")
 
 
-def test_confirmed_grants(server: Server, start: Start) -> None:
-    def works() -> bool:
-        server.call("DEL", "k")
-        with suppress(redis.ResponseError), redislock.Lock(server.client, "k", timeout=600) as lock:
-            return lock.extend(1)
-        return False  # The replica was not ready, or too slow.
-
-    # A replica that starts with the setting has a gap, and there is no third server to end it.
-    replica = start()
-    for each in (replica, server):
-        each.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
-    replica.call("REPLICAOF", HOST, str(server.port))
-    eventually("a grant and an extension are confirmed", works)
+def test_valkey(server: Server) -> None:
+    with (
+        pytest.raises(valkey.exceptions.LockNotOwnedError),
+        valkey.Valkey(HOST, server.port).lock("k", lock_class=redislock.Lock),
+    ):
+        assert server.call("DEL", "k")
 
 
-def test_quarantine(start: Start) -> None:
-    server = start("redislock.quarantine yes")
-    assert not redislock.Lock(server.client, "k").acquire(blocking=False)
+def test_waits_on_after_noreplicas_and_unblocked(server: Server) -> None:
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
+    with ThreadPoolExecutor() as threads:
+        waiter = threads.submit(redislock.Lock(redis.Redis(HOST, server.port), "k", 600, 0.5, True, 20).acquire)
+        eventually("it asks again", lambda: server.client.info("redislock")["redislock_withheld_replies"] >= 2)
+        demotion = server.client.pipeline(transaction=False).replicaof(HOST, server.port)
+        demotion.config_set("redislock.confirm-grants", "no").replicaof("NO", "ONE").execute()
+        assert waiter.result()
 
 
-def test_wrong_server_or_client(start: Start) -> None:
-    server = start(module=False)
+@pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
+def test_confirmed_grants(server: Server) -> None:
+    with redislock.Lock(server.client, "k", timeout=600) as lock:
+        assert lock.extend(1)
+
+
+def test_wrong_server_or_client(setup: Single) -> None:
+    assert not redislock.Lock(setup.start("redislock.quarantine yes").client, "k").acquire(blocking=False)
+    setup.module = None
     with pytest.raises(redislock.LockError, match="has not loaded redis-lock"):
-        redislock.Lock(server.client, "k").acquire()
+        redislock.Lock(setup.start().client, "k").acquire()
     with pytest.raises(TypeError, match="AsyncLocks"):
-        redislock.Lock(redis.asyncio.Redis(host=HOST, port=server.port), "k")
+        redislock.Lock(redis.asyncio.Redis(), "k")

@@ -2,104 +2,106 @@
 
 import signal
 import sys
-import time
 
 import pytest
+from conftest import Run
 from servers import Server, eventually
-from support import Run, holder
 
+TERMINATE = "os.kill(os.getpid(), signal.SIGTERM); time.sleep(30)"
 SLOW_ENDS = [
-    "die = signal.raise_signal; signal.raise_signal = lambda number: (time.sleep(0.04), die(number)); die(15)",
-    "late.append(lambda: time.sleep(0.2))",
+    f"die = os.kill; os.kill = lambda *a: (time.sleep(0.2), die(*a)); redislock.handle_signals(); {TERMINATE}",
+    "",
 ]
+
+
+def test_handler_exists_only_with_a_lock(run: Run) -> None:
+    process = run("""
+        handles = lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+        assert not handles() and threading.active_count() == 1
+        with locks.lock("k"):
+            assert handles()
+            assert os.waitpid(os.fork() or os._exit(handles()), 0)[1] == 0
+        assert not handles()
+        redislock.handle_signals(False)
+        with locks.lock("k"):
+            assert not handles()
+        redislock.handle_signals()
+        assert handles()
+        assert os.waitpid(os.fork() or os._exit(handles()), 0)[1] == 0
+        signal.signal(signal.SIGTERM, print)
+        with locks.lock("k"):
+            assert signal.getsignal(signal.SIGTERM) is print
+        """)
+    assert process.wait() == 0
 
 
 @pytest.mark.parametrize("end", SLOW_ENDS, ids=["signal", "exit"])
 def test_no_release_while_a_thread_works(run: Run, server: Server, end: str) -> None:
-    program = f"""
+    process = run(f"""
         def work():
             with locks.lock("k"):
                 held.set()
                 while client.exists("k"):
                     pass
                 os._exit(9)
+        atexit.register(time.sleep, 0.2)
         held = threading.Event()
         threading.Thread(target=work, daemon=True).start()
         held.wait()
         {end}
-        """
-    # The kernel holds a packet back for only 200 ms, and a busy machine can take longer.
-    assert any(run(program).wait() in (0, -signal.SIGTERM) for _ in range(5))
+        """)
+    assert process.wait() == (-signal.SIGTERM if end else 0)
     eventually("released", lambda: server.call("DBSIZE") == 0)
 
 
-@pytest.mark.skipif((3, 12) <= sys.version_info < (3, 12, 3), reason="no thread starts after the end of main")
-def test_thread_outlives_main(run: Run, server: Server) -> None:
-    process = run("""
-        def work():
-            with locks.lock("k") as hold:
-                held.set()
-                threading.main_thread().join()
-                print(hold.guard("INCR", "count"))
-        held = threading.Event()
-        threading.Thread(target=work).start()
-        held.wait()
-        """)
-    process.read("1")
-    eventually("released", lambda: not server.call("EXISTS", "k"))
-
-
-def test_program_keeps_its_handler(run: Run) -> None:
-    process = run("""
-        previous = signal.signal(signal.SIGTERM, lambda *arguments: (previous(*arguments), print("handled")))
-        with redislock.Locks(client).lock("k") as hold:
-            signal.raise_signal(signal.SIGTERM)
-            hold.guard("INCR", "count")
-        """)
-    process.read("handled")
-    assert process.wait() == 0
-
-
-@pytest.mark.parametrize("end", ["signal.raise_signal(signal.SIGTERM)", "sys.exit()"])
-def test_end_frees_all_but_at_least(run: Run, server: Server, end: str) -> None:
-    run(f"""
-        for number in range(500):
-            locks.acquire(str(number))
+@pytest.mark.parametrize("start", ["", "from gevent import monkey; monkey.patch_all(ssl=False)"], ids=["", "gevent"])
+@pytest.mark.parametrize(
+    "end", [TERMINATE, "", f"previous = signal.signal(15, lambda *a: previous(*a)); {TERMINATE}"], ids=range(3)
+)
+def test_end_frees_all_but_at_least(run: Run, server: Server, start: str, end: str) -> None:
+    process = run(f"""
+        {start}
+        holds = [locks.acquire(str(number), shared=number % 2, cooldown=600) for number in range(100)]
         client.lock("endless", lock_class=redislock.Lock).acquire()
-        asyncio.run(redislock.AsyncLocks(client).acquire("k", ttl=600, at_least=100))
+        locks.acquire("k", at_least=100)
         {end}
-        """).wait()
-    eventually("released", lambda: server.client.info("redislock")["redislock_releases"] == 501)
-    eventually("shortened", lambda: holder(server)["ttl-ms"] <= 100_000)
+        """)
+    assert process.wait() == (-signal.SIGTERM if end else 0)
+    eventually("released", lambda: server.call("DBSIZE") == 1)
+    assert server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
 
 
-def test_frozen_server_does_not_keep_the_process(run: Run, server: Server) -> None:
-    process = run("locks.acquire('k'); print('held'); [time.sleep(0.1) for _ in range(600)]")
+@pytest.mark.parametrize("start", ["", "from gevent import monkey; monkey.patch_all(ssl=False)"], ids=["", "gevent"])
+def test_frozen_server_does_not_keep_the_process(run: Run, server: Server, start: str) -> None:
+    process = run(f"{start}\nlocks.acquire('k'); print('held'); time.sleep(600)")
     process.read("held")
     server.freeze()
     process.process.terminate()
     assert process.wait() == -signal.SIGTERM
 
 
-def test_fork(run: Run, server: Server) -> None:
+@pytest.mark.skipif((3, 12) <= sys.version_info < (3, 13), reason="no thread starts after the end of main")
+def test_thread_outlives_main(run: Run) -> None:
+    run("""
+        def work():
+            threading.main_thread().join()
+            with locks.lock("k") as hold:
+                print(hold.guard("INCR", "count"))
+        threading.Thread(target=work).start()
+        """).read("1")
+
+
+def test_fork(run: Run) -> None:
     process = run("""
         with locks.lock("k") as hold:
             if os.fork() == 0:
                 signal.alarm(60)
-                for step in hold.check, lambda: locks.acquire("k", wait=0):
-                    try:
-                        step()
-                    except redislock.LockError as error:
-                        print(type(error).__name__)
                 own = locks.acquire("child")
                 client.delete("child")
-                print(own.wait_lost(30))
+                print(hold.wait_lost(0), own.wait_lost(30))
                 sys.exit()
             os.wait()
-            print("parent")
-            input()
+            print(hold.guard("INCR", "count"))
         """)
-    for line in "LockLost", "LockTaken", "True", "parent":
+    for line in "True True", "1":
         process.read(line)
-    time.sleep(0.05)
-    assert server.call("EXISTS", "k")

@@ -1,72 +1,116 @@
-"""Options, guarded writes and lost replies."""
+"""Options, decorators, tasks and lost replies. Tests with `locks` also run in memory."""
 
 import asyncio
+import gc
 import math
-import os
+import sys
+import time
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
-import redis
-from servers import Server
-from support import HOST, LONG, Flavour, Proxy, Start, holder, token_of, until, work_until_lost
+import redis.asyncio
+from conftest import LONG
+from servers import Server, eventually
+from setups import HOST, Single
 
-from redislock import LockLost, Locks, LockTaken
-
-
-async def test_several_keys(locks: Any, server: Server) -> None:
-    hold = await locks.acquire("a", b"\xff", b"a", "b", ttl=LONG)
-    assert server.call("LOCK.FENCE", "a") == server.call("LOCK.FENCE", b"\xff") == hold.token
-    server.call("DEL", "b")
-    assert await hold.wait_lost(30)
-    with pytest.raises(LockLost):
-        await hold.release()
-    await until("the other keys are free", lambda: server.call("DBSIZE") == 0)
+import redislock
+from redislock import AsyncLocks, AsyncMemoryLocks, LockLost, Locks, LockTaken, MemoryLocks, NestedLock
 
 
-@pytest.mark.parametrize(("mode", "third"), [({"shared": True}, {}), ({"limit": 2}, {"limit": 2})])
-async def test_several_holders(locks: Any, mode: Any, third: Any) -> None:
-    holds = [await locks.acquire("k", wait=0, **mode) for _ in range(2)]
-    with pytest.raises(LockTaken):
-        await locks.acquire("k", wait=0, **third)
-    for hold in holds:
-        await hold.release()
+@pytest.fixture(params=["server", "memory"])
+def locks(request: pytest.FixtureRequest) -> redislock.AsyncLocksProtocol:
+    if request.param == "memory":
+        return AsyncMemoryLocks(ttl=LONG)
+    server = request.getfixturevalue("server")
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=server.port), ttl=LONG)
+    vars(locks)["lose"] = server.client.delete
+    return locks
 
 
-def test_defaults_and_decorator(server: Server) -> None:
-    @Locks(server.client, name="booking", ttl=5, cooldown=7).lock("k", ttl=LONG)
-    def look() -> Any:
-        return holder(server)
-
-    for seen in look(), look():
-        assert f":{os.getpid()}:booking:" in seen["owner"]
-        assert seen["ttl-ms"] > 500_000
-        assert seen["cooldown-ms"] == 7000
+async def token_of(locks: Any, *keys: str, **options: Any) -> int:
+    async with locks.lock(*keys, **options) as hold:
+        await asyncio.sleep(0)
+        return int(hold.token)
 
 
-async def test_cooldown_outlasts_a_loss(locks: Any, server: Server) -> None:
-    def expire() -> None:
-        server.call("LOCK.EXTEND", "k", holder(server)["owner"], 1, "EXACT")
+@pytest.mark.parametrize("keys", ["a", "c", "ab"])
+async def test_loss_cancels_the_block(locks: Any, keys: str) -> None:
+    @locks.lock("a")
+    @locks.lock("b", b"\xff", "c", b"b")
+    async def work() -> None:
+        for key in keys:
+            locks.lose(key)
+        await asyncio.sleep(30)
 
-    hold = await locks.acquire("k", ttl=LONG, cooldown=LONG)
-    while not await hold.wait_lost(0.05):
-        expire()
-    with pytest.raises(LockLost):
-        await hold.release()
+    with pytest.raises(LockLost, match="no longer has it") as caught:
+        await work()
+    assert "was lost" in str(caught.value.__cause__)
+    assert await token_of(locks, "a", "b", "c", wait=10)
+    if sys.version_info >= (3, 11):
+        assert [task.cancelling() for task in asyncio.all_tasks()] == [0]
+
+
+async def test_repeated_cancellation_still_releases(locks: Any) -> None:
+    task = asyncio.create_task(locks.lock("k")(asyncio.sleep)(LONG))
     await asyncio.sleep(0.1)
-    assert holder(server)["stage"] == "cooling"
+    while task.cancel():
+        await asyncio.sleep(0)
+    assert task.cancelled()
+    assert await token_of(locks, "k", wait=10)
 
 
-async def test_error_of_the_work(locks: Any, server: Server) -> None:
-    for key, at_least in ("kept", 100), ("freed", 0):
-        with pytest.raises(KeyError):
-            async with locks.lock(key, ttl=LONG, at_least=at_least):
-                raise KeyError
-    await until("both end", lambda: server.call("DBSIZE") == 1 and holder(server, "kept")["ttl-ms"] <= 100_000)
+async def test_nested_locks(locks: Any) -> None:
+    async with locks.lock("outer", limit=2):
+        assert len(set(await asyncio.gather(*(token_of(locks, "k") for _ in range(10))))) == 10
+        await token_of(locks, "job", at_least=LONG)
+        with pytest.raises(LockTaken):
+            await token_of(locks, "job", wait=0)
+        async with locks.lock("outer", shared=True):
+            with pytest.raises(NestedLock):
+                await locks.acquire("other", "outer", shared=True)
+        hold = await locks.acquire("taken")
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(token_of(locks, "taken"), 0.1)
+        await hold.release()
+        assert await token_of(locks, "taken", wait=5)
+        later = asyncio.create_task(token_of(locks, "outer"))
+    assert await later
 
 
-async def test_at_least_above_the_limit_fails_before_the_work(locks: Any) -> None:
-    with pytest.raises(ValueError, match="max-ttl-ms"):
-        await locks.acquire("k", at_least=100_000)
+async def test_blocked_loop_hides_no_loss(server: Server) -> None:
+    with pytest.raises(LockLost, match="expired"):  # noqa: PT012
+        async with AsyncLocks(server.client).lock("k", ttl=0.5):
+            server.freeze()
+            time.sleep(0.5)
+
+
+def test_in_memory() -> None:
+    memory = MemoryLocks()
+    locks: redislock.LocksProtocol = memory
+    with pytest.raises(LockLost) as caught, locks.lock("k") as hold:  # noqa: PT012
+        hold.guard("SET", "data", 1)
+        memory.lose("k")
+        raise OSError
+    assert isinstance(caught.value.__cause__, OSError)
+    assert memory.guarded == [("SET", "data", 1)]
+    with pytest.raises(KeyError, match="nobody holds"):
+        memory.lose("k")
+
+
+def test_decorator(server: Server) -> None:
+    def generator() -> Iterator[None]:
+        yield
+
+    lock = Locks(server.client, name="booking", ttl=5, cooldown=7).lock("k", ttl=LONG)
+    for (seen,) in (lock(server.call)("LOCK.INFO", "k")["held-by"] for _ in range(2)):
+        assert (seen["owner"].split(":")[2], seen["ttl-ms"] > 500_000, seen["cooldown-ms"]) == ("booking", True, 7000)
+    functions: list[Callable[..., Any]] = [generator, token_of, lambda: token_of(None), contextmanager(generator)]
+    for function in functions:
+        with pytest.raises(TypeError, match="cannot decorate"):
+            lock(function)()
 
 
 @pytest.mark.parametrize(
@@ -74,11 +118,10 @@ async def test_at_least_above_the_limit_fails_before_the_work(locks: Any) -> Non
     [
         ([], {}, "1 to 64 keys"),
         ([["a", "b"]], {}, "str or bytes"),
-        (["k"], {"ttl": 0}, "ttl must"),
-        (["k"], {"ttl": "30"}, "ttl must"),
-        (["k"], {"wait": -1}, "wait must"),
+        (["k"], {"ttl": 0.009}, "ttl must"),
         (["k"], {"wait": True}, "wait must"),
         (["k"], {"at_least": math.nan}, "at_least must"),
+        (["k"], {"at_least": 100_000}, "max-ttl-ms"),
         (["k"], {"limit": 0}, "limit must"),
         (["k"], {"limit": 2, "shared": True}, "either"),
         (["k"], {"timeout": 1}, "timeout"),
@@ -89,60 +132,37 @@ def test_bad_input(server: Server, keys: Any, options: Any, text: str) -> None:
         Locks(server.client).acquire(*keys, **options)
 
 
-async def test_released_hold(locks: Any) -> None:
-    async with locks.lock("k") as hold:
-        await hold.release()
-        await asyncio.sleep(0.01)
+def test_released_lock_keeps_no_memory(server: Server) -> None:
+    with (locks := Locks(server.client)).lock("k", ttl=LONG) as hold:
+        claim = weakref.ref(hold._claim)
     with pytest.raises(LockLost, match="was released"):
-        await hold.guard("SET", "data", 1)
+        hold.guard("SET", "data", 1)
+    del hold
+    locks.lock("other")(time.sleep)(0)
+    eventually("it is gone", lambda: gc.collect() >= 0 and not claim(), 10)
 
 
-async def test_overwritten_lock(locks: Any, server: Server) -> None:
-    with pytest.raises(LockLost):
-        await work_until_lost(locks, lambda: server.call("SET", "k", "text"), ttl=LONG)
+def test_losses_without_messages(setup: Single) -> None:
+    server = setup.start("user default on nopass ~* resetchannels +@all")
+    locks = Locks(server.client, ttl=LONG)
+    hold, cooling = locks.acquire("k"), locks.acquire("cooling", cooldown=LONG)
+    server.call("SET", "k", "text")
+    server.call("LOCK.EXTEND", "cooling", server.call("LOCK.INFO", "cooling")["held-by"][0]["owner"], 1, "EXACT")
+    time.sleep(0.01)
+    for step in hold.release, lambda: cooling.guard("SET", "data", 1), cooling.release:
+        with pytest.raises(LockLost):
+            step()
+    assert server.call("EXISTS", "cooling", "data") == 1
 
 
-async def test_guard_finds_a_loss_without_messages(flavour: Flavour, start: Start) -> None:
-    server = start("user default on nopass ~* resetchannels +@all")
-    hold = await flavour.connect(server.port).acquire("k", ttl=LONG)
-    with pytest.raises(redis.ResponseError):
-        await hold.guard("GET", "data")
-    server.call("DEL", "k")
-    hold.check()
-    with pytest.raises(LockLost):
-        await hold.guard("SET", "data", 1)
-    with pytest.raises(LockLost):
-        await hold.release()
-    assert server.call("DBSIZE") == 0
-
-
-def test_release_finds_a_loss_without_messages(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redislock._steps.RELEASE_WAIT", 30)
-    server = start("user default on nopass ~* resetchannels +@all")
-    with pytest.raises(LockLost), Locks(server.client).lock("k", ttl=LONG):
-        server.call("DEL", "k")
-
-
-def test_lost_replies(server: Server, proxy: Proxy) -> None:
-    locks = Locks(redis.Redis(HOST, proxy.port))
-    locks.acquire("first").release()
-    proxy.lose_reply_to = b"LOCK.ACQUIRE"
+def test_lost_replies(setup: Single, server: Server) -> None:
+    proxy = setup.proxy()
+    locks, proxy.delay_s = Locks(redis.Redis(HOST, proxy.port, socket_timeout=1), ttl=LONG), 2
     with locks.lock("k") as hold:
-        proxy.lose_reply_to = b"LOCK.GUARD"
-        with pytest.raises(redis.ConnectionError):
+        proxy.slow_after = b"GUARD|unanswered"
+        with pytest.raises(redis.TimeoutError):
             hold.guard("INCR", "count")
-        proxy.lose_reply_to = b"LOCK.RELEASE"
-    assert server.call("GET", "count") == "1"
-
-
-async def test_unanswered_try_leaves_nothing(flavour: Flavour, server: Server, proxy: Proxy) -> None:
-    proxy.lose_reply_to = b"LOCK.ACQUIRE"
-    with pytest.raises(redis.ConnectionError):
-        await token_of(flavour.connect(proxy.port), "k", wait=0, ttl=LONG)
-    await until("released", lambda: server.call("DBSIZE") == 0)
-
-
-def test_wait_ends_on_a_frozen_server(server: Server) -> None:
-    server.freeze()
     with pytest.raises(redis.TimeoutError):
-        Locks(server.client).acquire("k", wait=0.1)
+        locks.acquire("unanswered", wait=0)
+    assert server.call("GET", "count") == "1"
+    eventually("both locks are free", lambda: server.call("DBSIZE") == 1)

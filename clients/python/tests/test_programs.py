@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,8 +16,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 from servers import ROOT, Server, eventually
-from support import HOST
+from setups import HOST
 
 RECIPES = Path(os.environ.get("RECIPES", ROOT / "docs/RECIPES.md"))
 
@@ -46,6 +48,25 @@ def service(command: str, **options: Any) -> Generator[subprocess.Popen[bytes]]:
 def test_readme(server: Server, number: int) -> None:
     python("-c", program(ROOT / "clients/python/README.md", "# ", server, number))
     assert server.call("GET", "seat:42:guest") == "alice"
+
+
+def test_recipe_without_the_package(server: Server) -> None:
+    text = RECIPES.read_text().partition("## Wait without a blocked connection")[2]
+    names: dict[str, Any] = {"redis": redis, "threading": threading, "time": time}
+    exec(re.findall(r"```python\n(.*?)```", text, re.DOTALL)[0], names)
+    locks = names["Locks"](redis.Redis(HOST, server.port), "grants")
+    server.call("LOCK.ACQUIRE", "k", "other", 600_000)
+    assert locks.acquire("k", "late", 600_000, 0) is None
+    with ThreadPoolExecutor() as threads:
+        waiter = threads.submit(locks.acquire, "k", "me", 600_000, 30)
+        eventually("the caller waits", lambda: server.waiters("k"))
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
+        server.call("LOCK.RELEASE", "k", "other")
+        eventually("it asks again", lambda: server.client.info("redislock")["redislock_withheld_replies"] >= 2)
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+        assert waiter.result() == server.call("LOCK.FENCE", "k")
+    server.call("DEL", "k")
+    assert server.call("LOCK.ACQUIRE", "k", "late", 600_000) is None, "CANCEL bars the owner that has given up"
 
 
 def test_example(server: Server) -> None:

@@ -1,43 +1,32 @@
-"""The worker of clients/conformance. Usage: worker.py threads|asyncio port=PORT key=KEY [OPTION=MILLISECONDS ...]"""
+"""The worker of clients/conformance. Usage: worker.py threads|asyncio NAME=VALUE ..."""
 
 import asyncio
+import os
 import queue
+import random
 import sys
 import threading
 import time
 from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
-import redis
 import redis.asyncio
 
-import redislock
+from redislock import AsyncLocks, Deadlock, LockLost, Locks, LockTaken, NestedLock, Quarantine
 
-KINDS: dict[type, str] = {
-    redislock.LockLost: "lost",
-    redislock.LockTaken: "taken",
-    redislock.Quarantine: "quarantine",
-    redislock.Deadlock: "deadlock",
-    redislock.NestedLock: "nested",
-}
-PAUSE = 0.002
-lines: queue.SimpleQueue[str] = queue.SimpleQueue()
+KINDS = {LockLost: "lost", LockTaken: "taken", Quarantine: "quarantine", Deadlock: "deadlock", NestedLock: "nested"}
+PAUSE = 0.005
+arguments = dict(argument.split("=") for argument in sys.argv[2:])
+options: Any = {name: int(arguments[name]) / 1000 for name in ("ttl", "wait", "at_least") if name in arguments}
+options["shared"] = "shared" in arguments
+lines: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
+closing = threading.Event()
 
 
-def read_lines() -> None:
-    # Python cannot exit while a daemon thread reads from a buffered stream.
-    with open(0, "rb", buffering=0) as stream:
-        for line in stream:
-            lines.put(line.decode().strip())
-    lines.put("exit")
-
-
-def next_line() -> str:
-    line = "" if lines.empty() else lines.get()
-    if line == "exit":
-        sys.exit()
-    return line
+def say(*words: object) -> None:
+    os.write(1, " ".join(map(str, words)).encode() + b"\n")
 
 
 @contextmanager
@@ -45,53 +34,128 @@ def report(word: str) -> Generator[None]:
     try:
         yield
     except Exception as error:
-        print(word, KINDS.get(type(error), "error"), error, flush=True)
+        say(word, KINDS.get(type(error), "error"), error)
     else:
-        print(word, "ok", flush=True)
+        say(word, "ok")
 
 
-def with_threads(locks: redislock.Locks, key: str, options: Any) -> None:
-    with locks.lock(key, **options) as hold:
-        print("held", hold.token, flush=True)
-        try:
-            while (line := next_line()) != "done":
-                if line:
-                    with report("inner"), locks.lock(line.removeprefix("lock ")):
-                        pass
-                time.sleep(PAUSE)
-                hold.check()
-        except redislock.LockLost:
-            print("stopped", flush=True)
+def connect(library: Any) -> Any:
+    nodes = [("127.0.0.1", int(port)) for port in arguments["ports"].split(",")]
+    if arguments["setup"] == "sentinel":
+        return library.Sentinel(nodes).master_for("main")
+    return (library.RedisCluster if arguments["setup"] == "cluster" else library.Redis)(
+        host=nodes[0][0], port=nodes[0][1]
+    )
 
 
-async def with_asyncio(locks: redislock.AsyncLocks, key: str, options: Any) -> None:
-    async with locks.lock(key, **options) as hold:
-        print("held", hold.token, flush=True)
-        try:
-            while (line := next_line()) != "done":
-                if line:
-                    with report("inner"):
-                        async with locks.lock(line.removeprefix("lock ")):
-                            pass
-                await asyncio.sleep(PAUSE)
-        except asyncio.CancelledError:
-            print("stopped", flush=True)
-            raise
+def next_line() -> list[str]:
+    line = [""] if lines.empty() else lines.get()
+    return sys.exit() if line == ["exit"] else line
 
 
-def main() -> None:
-    arguments = dict(argument.split("=") for argument in sys.argv[2:])
-    url, key = f"redis://127.0.0.1:{arguments.pop('port')}", arguments.pop("key")
-    options = {name: int(value) / 1000 for name, value in arguments.items()}
-    threading.Thread(target=read_lines, daemon=True).start()
-    print("ready", flush=True)
-    if lines.get() == "go":
-        with report("result"):
-            if sys.argv[1] == "asyncio":
-                asyncio.run(with_asyncio(redislock.AsyncLocks(redis.asyncio.from_url(url)), key, options))
+def work(locks: Locks) -> None:
+    with report("result"), locks.lock(arguments["key"], **options) as hold:
+        say("held", hold.token)
+        while (line := next_line()) != ["done"]:
+            if line[0] == "lock":
+                with report("inner"), locks.lock(line[1], shared="shared" in line[2:]):
+                    pass
+            elif line[0] == "guard":
+                with report("guarded"):
+                    hold.guard(*line[1:])
+            if hold.wait_lost(PAUSE):
+                return say("stopped")
+
+
+async def work_async(locks: AsyncLocks) -> None:
+    with report("result"):
+        async with locks.lock(arguments["key"], **options) as hold:
+            say("held", hold.token)
+            try:
+                while (line := next_line()) != ["done"]:
+                    if line[0] == "lock":
+                        with report("inner"):
+                            async with locks.lock(line[1], shared="shared" in line[2:]):
+                                pass
+                    elif line[0] == "guard":
+                        with report("guarded"):
+                            await hold.guard(*line[1:])
+                    await asyncio.sleep(PAUSE)
+            except asyncio.CancelledError:
+                say("stopped")
+                raise
+
+
+async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
+    counts = dict.fromkeys(["ok", "taken", "lost", "cancelled", "error"], 0)
+
+    def turn(locks: Locks, key: str, limit: float | None) -> None:
+        with locks.lock(key, wait=limit) as hold:  # Nothing else cancels the wait of a thread.
+            if "log" in given:
+                hold.guard("RPUSH", given["log"], hold.token)
+
+    async def turn_async(locks: AsyncLocks, key: str) -> None:
+        async with locks.lock(key) as hold:
+            if "log" in given:
+                await hold.guard("RPUSH", given["log"], hold.token)
+
+    async def caller(key: str) -> None:
+        for _ in range(int(given["turns"])):
+            limit = random.uniform(0, int(given["cancel"]) / 1000) if "cancel" in given else None
+            try:
+                if isinstance(locks, Locks):
+                    await asyncio.wrap_future(threads.submit(turn, locks, key, limit))
+                else:
+                    await asyncio.wait_for(turn_async(locks, key), limit)
+                counts["ok"] += 1
+            except Exception as error:
+                cancelled = limit is not None and isinstance(error, asyncio.TimeoutError | LockTaken)
+                kind = "cancelled" if cancelled else KINDS.get(type(error), "error")
+                counts[kind] += 1
+                if kind == "error" and counts[kind] == 1:
+                    print(repr(error), file=sys.stderr)
+
+    with ThreadPoolExecutor(callers := int(given["callers"])) as threads:
+        await asyncio.gather(*(caller(given["key"].replace("#", str(number))) for number in range(callers)))
+    say("crowd", *(f"{kind}={count}" for kind, count in counts.items()))
+
+
+def read_lines(locks: Any, run: Any) -> None:
+    # Python cannot exit while a daemon thread reads from a buffered stream.
+    with open(0, "rb", buffering=0) as stream:
+        for line in (text.decode().split() for text in stream):
+            if line[0] == "crowd":
+                run(crowd(locks, dict(pair.split("=") for pair in line[1:])))
+            elif line[0] == "close":
+                closing.set()
+                run(locks.close()) if isinstance(locks, AsyncLocks) else locks.close()
+                say("closed")
             else:
-                with_threads(redislock.Locks(redis.from_url(url)), key, options)
+                lines.put(line)
+    closing.clear()
+    lines.put(["exit"])
 
 
-if __name__ == "__main__":
-    main()
+def start(locks: Any, run: Any) -> None:
+    threading.Thread(target=read_lines, args=[locks, run], daemon=True).start()
+    say("ready")
+
+
+async def main_async() -> None:
+    locks, loop = AsyncLocks(connect(redis.asyncio)), asyncio.get_running_loop()
+    start(locks, lambda job: asyncio.run_coroutine_threadsafe(job, loop).result())
+    while next_line() != ["go"]:
+        await asyncio.sleep(PAUSE)
+    await work_async(locks)
+    while closing.is_set():
+        await asyncio.sleep(PAUSE)
+
+
+if sys.argv[1] == "asyncio":
+    asyncio.run(main_async())
+else:
+    start(blocking := Locks(connect(redis)), asyncio.run)
+    if lines.get() == ["go"]:
+        work(blocking)
+    while closing.is_set():
+        time.sleep(PAUSE)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import inspect
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -98,7 +99,7 @@ def enclose(claim: Claim) -> None:
 
 def refuse_generator(function: Callable[..., Any], result: object = None) -> None:
     """The body of a generator runs after the call, and so without the lock. Another decorator can hide a generator."""
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    if isinstance(result, Iterator | AsyncIterator | AbstractContextManager | AbstractAsyncContextManager):
         function = inspect.unwrap(function)
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a lock cannot decorate a generator function: use a block inside it")

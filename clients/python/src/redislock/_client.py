@@ -13,6 +13,8 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any, Protocol
 
+from ._lane import start_thread
+
 if sys.version_info >= (3, 11, 3):
     from asyncio import timeout
 else:
@@ -152,6 +154,13 @@ class _Blocking:
         return reading.result()
 
     def disconnect(self) -> None:
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            return self._disconnect()
+        start_thread(self._disconnect)  # One thread cannot run two loops.
+
+    def _disconnect(self) -> None:
         if self._reading:
             self._reading.cancel()
             with suppress(Exception, asyncio.CancelledError):

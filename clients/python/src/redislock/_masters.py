@@ -66,7 +66,7 @@ class _Changing(Masters):
                     self._failure = error
                 self._searched_at = now()
             if self._failure:
-                raise copy.copy(self._failure) from self._failure.__cause__
+                raise self._failure.with_traceback(None)
             if address := self.last(key):
                 return address
         raise self._connector.library.exceptions.ClusterDownError("no master serves the slot of the key")
