@@ -101,7 +101,7 @@ def test_waits_on_after_noreplicas_and_unblocked(server: Server) -> None:
     with ThreadPoolExecutor() as threads:
         waiter = threads.submit(redislock.Lock(redis.Redis(HOST, server.port), "k", 600, 0.5, True, 20).acquire)
         eventually("it asks again", lambda: server.client.info("redislock")["redislock_withheld_replies"] >= 2)
-        demotion = server.client.pipeline(transaction=False).replicaof(HOST, server.port)
+        demotion: Any = server.client.pipeline(transaction=False).replicaof(HOST, server.port)
         demotion.config_set("redislock.confirm-grants", "no").replicaof("NO", "ONE").execute()
         assert waiter.result()
 

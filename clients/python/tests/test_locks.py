@@ -37,7 +37,7 @@ async def token_of(locks: Any, *keys: str, **options: Any) -> int:
 
 
 @pytest.mark.parametrize("keys", ["a", "c", "ab"])
-async def test_loss_cancels_the_block(locks: Any, keys: str) -> None:
+async def test_loss_cancels_the_block(locks: AsyncMemoryLocks, keys: str) -> None:
     @locks.lock("a")
     @locks.lock("b", b"\xff", "c", b"b")
     async def work() -> None:

@@ -16,7 +16,8 @@ import redis.asyncio
 
 from redislock import AsyncLocks, Deadlock, LockLost, Locks, LockTaken, NestedLock, Quarantine
 
-KINDS = {LockLost: "lost", LockTaken: "taken", Quarantine: "quarantine", Deadlock: "deadlock", NestedLock: "nested"}
+KINDS: Any = {LockLost: "lost", LockTaken: "taken", Deadlock: "deadlock", NestedLock: "nested"}
+KINDS[Quarantine] = "quarantine"
 PAUSE = 0.005
 arguments = dict(argument.split("=") for argument in sys.argv[2:])
 options: Any = {name: int(arguments[name]) / 1000 for name in ("ttl", "wait", "at_least") if name in arguments}

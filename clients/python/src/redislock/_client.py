@@ -5,6 +5,7 @@ those of asyncio stop with their event loop.
 """
 
 import asyncio
+import importlib
 import inspect
 import selectors
 import socket
@@ -15,12 +16,8 @@ from typing import Any, Protocol
 
 from ._lane import start_thread
 
-if sys.version_info >= (3, 11, 3):
-    from asyncio import timeout
-else:
-    from async_timeout import timeout  # redis-py installs it.
-
-time_limit = timeout
+# Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs the other one.
+time_limit = importlib.import_module("asyncio" if sys.version_info >= (3, 11, 3) else "async_timeout").timeout
 
 REPLY_TIMEOUT = 3.0
 OLDEST_VERSION = 6

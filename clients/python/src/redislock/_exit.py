@@ -20,7 +20,6 @@ from ._options import milliseconds
 
 MASTER_TIME = 0.4  # to connect to a master, and again for its replies
 SIGNAL_TIME = 1.0  # for all masters
-SIGNALS = signal.SIGTERM, signal.SIGINT
 
 _links: weakref.WeakSet[Link] = weakref.WeakSet()
 _sessions: list[Any] = []  # connections that close with the process
@@ -40,8 +39,11 @@ def handle_signals(enabled: bool = True) -> None:
     if threading.current_thread() is not threading.main_thread():
         raise RuntimeError("call handle_signals in the main thread")
     _hook()
+    _uninstall()
+    _signals.cache_clear()
     _wanted = enabled
-    (_install if enabled else _uninstall)()
+    if enabled:
+        _install()
 
 
 def register(link: Link) -> Link:
@@ -65,10 +67,16 @@ def unwatch(claim: Claim) -> None:
         _uninstall()
 
 
+@cache
+def _signals() -> list[int]:
+    """Python itself handles SIGINT, unless a program resets it at its start. A look at a handler is slow."""
+    return [signal.SIGTERM, signal.SIGINT] if signal.getsignal(signal.SIGINT) is signal.SIG_DFL else [signal.SIGTERM]
+
+
 def _install() -> None:
     """Handles those signals that would otherwise kill the process at once. They do not kill process 1."""
     global _main_thread
-    for number in SIGNALS:
+    for number in _signals():
         if signal.getsignal(number) is signal.SIG_DFL and os.getpid() != 1:
             try:
                 signal.signal(number, _on_signal)
@@ -95,6 +103,7 @@ def _after_fork() -> None:
     global _main_thread, _wanted
     _main_thread, _wanted = 0, False if _wanted is False else None
     _watched.clear()
+    _signals.cache_clear()
     _uninstall()
 
 

@@ -27,22 +27,22 @@ class Lane:
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
+        self._urgent: deque[Job] = deque()
         self._jobs: deque[Job] = deque()
         self._threads = self._busy = 0
         self._closed = False
 
-    def submit(self, job: Job) -> None:
+    def submit(self, job: Job, *, urgent: bool = True) -> None:
         """Runs the job, which must not raise."""
         with self._changed:
-            self._jobs.append(job)
-            if self._threads < min(self._busy + len(self._jobs), THREADS):
+            if self._threads <= min(self._busy + len(self._urgent) + len(self._jobs), THREADS - 1):
                 try:
                     start_thread(self._work)
                     self._threads += 1
                 except RuntimeError:  # At the system's limit of threads, the running ones do the job.
                     if not self._threads:
-                        self._jobs.pop()
                         raise
+            (self._urgent if urgent else self._jobs).append(job)
             self._changed.notify()
 
     def close(self) -> None:
@@ -53,11 +53,11 @@ class Lane:
     def _work(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._jobs or self._closed, IDLE_TIME)
-                if not self._jobs:
+                self._changed.wait_for(lambda: self._urgent or self._jobs or self._closed, IDLE_TIME)
+                if not (jobs := self._urgent or self._jobs):
                     self._threads -= 1
                     return
-                job = self._jobs.popleft()
+                job = jobs.popleft()
                 self._busy += 1
             job()
             del job  # It would keep its lock in memory.

@@ -54,7 +54,8 @@ class _Server(Servers):
 
     def _run(self, verb: Any, *words: Any) -> object:
         if verb == "LOCK.GUARD":
-            return self._guarded.append(words[2:])
+            self._guarded.append(words[2:])
+            return None
         count, words = (words[0], words[1:]) if verb.startswith("LOCK.M") else (1, words)
         keys, (owner, *rest) = list(words[:count]), words[count:]
         claim = next((each for each in self.link.claims.copy() if (each.keys, each.owner) == (keys, owner)), None)

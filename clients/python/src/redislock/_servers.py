@@ -12,8 +12,9 @@ from ._errors import code, doubts_master
 from ._masters import masters_of
 
 CALLER_CONNECTIONS = 8  # for threads that send their own commands
-LOOP_CONNECTIONS = 16  # for the tasks of an event loop, to each master
+LOOP_CONNECTIONS = 8  # for the tasks of an event loop, to each master, and as many for urgent calls
 REDIRECTS = 5
+JUST_USED = 0.005  # A connection that has just worked needs no check, which would cost three system calls.
 GLANCE = 0.1  # how soon a thread that waits for a socket notices that it should stop
 
 Purpose = Literal["request", "extension"]
@@ -25,6 +26,8 @@ class Call:
     reply: Any = None
     error: Exception | None = None
     done = False
+    urgent = True  # others may wait for it, so it goes before requests that only enter or stay in a queue
+    repeats = False  # it only keeps a position, but becomes urgent if the server grants the lock meanwhile
     address: Address = ()
     sent_at = 0.0
 
@@ -44,7 +47,7 @@ class Servers:
         self.connector, self.masters = connector, masters_of(connector)
         self.reached = False  # a server has answered at least once
         self._closed = False
-        self._idle: dict[tuple[Address | None, Purpose], list[Any]] = defaultdict(list)
+        self._idle: dict[tuple[Address | None, Purpose], list[tuple[Any, float]]] = defaultdict(list)
         self._callers: set[Call] = set()
         self._loops: dict[asyncio.AbstractEventLoop, _LoopPool] = {}
 
@@ -72,6 +75,8 @@ class Servers:
             self._loops = {other: pool for other, pool in self._loops.items() if not other.is_closed()}
             pool = self._loops[loop] = _LoopPool(self.connector, self.masters.doubt)
             await anext(pool.lifetime)
+        if call.repeats and pool.turns[address, False].locked():
+            return
         try:
             call.reply, call.done = await pool.exchange(address, call), True
             self.reached = True
@@ -121,11 +126,11 @@ class Servers:
     def _take(self, address: Address, purpose: Purpose) -> Any:
         """Returns an idle connection that the server has not closed, or None."""
         try:
-            connection = self._idle[address, purpose].pop()
+            connection, since = self._idle[address, purpose].pop()
         except IndexError:
             return None
         with suppress(Exception):
-            if not connection.can_read(0):
+            if now() < since + JUST_USED or not connection.can_read(0):
                 return connection
         connection.disconnect()
         self.masters.doubt(address)
@@ -152,7 +157,7 @@ class Servers:
             raise
         finally:
             if reusable and not self._closed:
-                self._idle[address, purpose].append(connection)
+                self._idle[address, purpose].append((connection, now()))
             else:
                 connection.disconnect()
 
@@ -173,7 +178,7 @@ class Servers:
         for idle in self._idle[address, "request"], self._idle[address, "extension"]:
             with suppress(IndexError):
                 while True:
-                    idle.pop().disconnect()
+                    idle.pop()[0].disconnect()
 
 
 def _leaves_connection(error: Exception) -> bool:
@@ -187,7 +192,7 @@ class _LoopPool:
     def __init__(self, connector: Connector, doubt: Callable[[Address], None]) -> None:
         self._connector, self._doubt = connector, doubt
         self._idle: dict[Address, list[Any]] = defaultdict(list)
-        self._turns: dict[Address, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(LOOP_CONNECTIONS))
+        self.turns: dict[object, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(LOOP_CONNECTIONS))
         self._open: set[Any] = set()
         self._closing: asyncio.Future[None] | None = None
         self.lifetime = self._live()
@@ -203,7 +208,7 @@ class _LoopPool:
         self._closing = asyncio.ensure_future(self._close(*self._open))
 
     async def exchange(self, address: Address, call: Call) -> Any:
-        turns = self._turns[address]
+        turns = self.turns[address, call.urgent]
         if turns.locked():
             async with time_limit(min(call.time_left(), 1e6)):
                 await turns.acquire()

@@ -6,6 +6,7 @@ should sleep, unless the claim changes earlier.
 
 import math
 from collections.abc import Generator, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from . import _exit
@@ -44,16 +45,20 @@ def send(claim: Claim, call: Call, *, direct: bool = True) -> Steps[Call]:
         yield call
     if call.done:
         return call
-    link, time_left, abandoned = claim.link, call.time_left, False
+    link, time_left, abandoned, once = claim.link, call.time_left, False, [call]
 
     def job() -> None:
-        link.servers.send(call, "request")
-        claim.announce()
+        with suppress(IndexError):
+            link.servers.send(once.pop(), "request")
+            claim.announce()
 
     call.time_left = lambda: 0 if abandoned else time_left()
     try:
-        link.lane(call.key, "request").submit(job)
+        link.lane(call.key, "request").submit(job, urgent=call.urgent)
         while not call.done and (left := time_left()) > 0:
+            if claim.woken and not call.urgent:  # The lock may be granted, and would stay unused behind a backlog.
+                call.urgent = True
+                link.lane(call.key, "request").submit(job)
             yield left
     finally:
         abandoned = True
@@ -100,7 +105,9 @@ def _request(claim: Claim, end: float, *, last: bool, first: bool) -> Steps[floa
     if queue:
         words += "QUEUE", milliseconds(keep)
     unanswered, claim.unanswered = claim.unanswered, True
-    call = yield from send(claim, claim.notifying(words, channel, lambda: 0 if link.closing else end - now()))
+    urgent, call = claim.woken, claim.notifying(words, channel, lambda: 0 if link.closing else end - now())
+    call.urgent, call.repeats = urgent, not (first or urgent)
+    call = yield from send(claim, call)
     # With redislock.confirm-grants, UNBLOCKED can hide a grant that the new master knows.
     claim.queued |= queue and not call.error
     claim.unanswered = unanswered or bool(call.error and code(call.error) in ("", "UNBLOCKED"))
