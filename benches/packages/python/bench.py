@@ -14,7 +14,7 @@ import redis.asyncio
 
 import redislock
 
-ROUNDS, FREE_LOCKS, CALLERS, WORK, CONTENTION = 5, 1500, 16, 0.001, 1.0
+ROUNDS, FREE_LOCKS, CALLERS, WORK, CONTENTION = 5, 1000, 16, 0.001, 0.8
 SERVER: Any = {"host": "127.0.0.1", "port": int(os.environ["PORT"])}
 CLUSTER: Any = {"host": "127.0.0.1", "port": int(os.environ["CLUSTER_PORTS"].split(",")[0])}
 KEY = "bench:python"

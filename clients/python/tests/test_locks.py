@@ -155,6 +155,12 @@ def test_losses_without_messages(setup: Single) -> None:
     assert server.call("EXISTS", "cooling", "data") == 1
 
 
+def test_wait_ends_with_the_last_error(server: Server) -> None:
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")  # Each refusal takes a second.
+    with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+        Locks(server.client).acquire("k", wait=1.5)
+
+
 def test_lost_replies(setup: Single, server: Server) -> None:
     proxy = setup.proxy()
     locks, proxy.delay_s = Locks(redis.Redis(HOST, proxy.port, socket_timeout=1), ttl=LONG), 2

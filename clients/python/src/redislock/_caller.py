@@ -35,6 +35,7 @@ class BaseLocks:
         self._encode = client.get_encoder().encode
         self._links: dict[int, Link] = {}
         self._closed = False
+        _exit.hook()
 
     def _new_link(self) -> Link:
         return _exit.register(Link(Servers(self._connector)))

@@ -30,9 +30,10 @@ class Claim:
     woken = False  # a message has arrived since the last command was sent
     extending = False
     loss: str | None = None
-    last_error: Exception | None = None  # why the last extension has failed
+    last_error: Exception | None = None  # why the last request or extension has failed
     stopped_at: float | None = None
     address: Address | None = None
+    halted_until = 0.0  # the process ends and has cancelled the request, so the caller must not begin its work
     _deadline = _keep_until = 0.0
     _plan = 0
     _release_unanswered = False
@@ -40,7 +41,6 @@ class Claim:
     def __init__(self, link: Link, keys: Sequence[bytes], settings: Settings, unit: Unit) -> None:
         self.link, self.keys, self.settings, self.unit, self.owner = link, keys, settings, unit, unit.owner
         self.channel = link.notices.channel
-        self.halted = link.halted  # the process ends, so the caller must not begin its work
         self.watchers: set[Callable[[], None]] = set()
         self._mutex = threading.RLock()
 

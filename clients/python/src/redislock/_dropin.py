@@ -120,7 +120,7 @@ class _Commands:
         try:
             held = self._client.eval(_RELEASE, 1, self.name, expected_token)
         finally:
-            if claim and claim.owner.startswith(self._owner(expected_token, ":")):
+            if claim and not claim.link.inherited and claim.owner.startswith(self._owner(expected_token, ":")):
                 _exit.unwatch(claim)
                 if claim.stop():
                     (claim.finish if held else claim.release_later)()

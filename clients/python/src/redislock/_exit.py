@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Any
 
-from ._claim import Claim
+from ._claim import CANCEL, Claim
 from ._client import Address
 from ._clock import now
 from ._link import Link
@@ -20,6 +20,7 @@ from ._options import milliseconds
 
 MASTER_TIME = 0.4  # to connect to a master, and again for its replies
 SIGNAL_TIME = 1.0  # for all masters
+ENDS = "the process ends"
 
 _links: weakref.WeakSet[Link] = weakref.WeakSet()
 _sessions: list[Any] = []  # connections that close with the process
@@ -38,7 +39,7 @@ def handle_signals(enabled: bool = True) -> None:
     global _wanted
     if threading.current_thread() is not threading.main_thread():
         raise RuntimeError("call handle_signals in the main thread")
-    _hook()
+    hook()
     _uninstall()
     _signals.cache_clear()
     _wanted = enabled
@@ -47,7 +48,6 @@ def handle_signals(enabled: bool = True) -> None:
 
 
 def register(link: Link) -> Link:
-    _hook()
     _links.add(link)
     return link
 
@@ -93,7 +93,7 @@ def _uninstall() -> None:
 
 
 @cache
-def _hook() -> None:
+def hook() -> None:
     atexit.register(_farewell)
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(after_in_child=_after_fork)
@@ -142,13 +142,15 @@ def _farewell() -> None:
 
 
 def _last_words(claim: Claim) -> list[object] | None:
-    claim.halted = True
+    claim.halted_until = now() + CANCEL  # A later exit handler may wait for the thread of the caller.
     if not claim.accepted:
         claim.unanswered = True
     if not claim.accepted or claim.stopped_at is not None or (claim.loss and claim.kept_for()):
         return claim.last_command()
     if rest := claim.kept_for():
-        claim.loss = "the process ends"
+        if rest >= claim.time_left():
+            return None
+        claim.loss = ENDS
         return claim.command("EXTEND", milliseconds(max(rest, SIGNAL_TIME)), "TOKEN", claim.token, "EXACT")
     if claim.loss and claim.settings.cooldown:
         return None

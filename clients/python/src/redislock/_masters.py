@@ -37,6 +37,9 @@ class Masters:
     def doubt(self, address: Address) -> None:
         """Makes `find` ask again for the keys of this server."""
 
+    def trust(self, address: Address) -> None:
+        """Takes `doubt` back."""
+
     def parse(self, host: str, port: int, sender: Address) -> Address:
         """Returns the address at which this client reaches a server that another one has named."""
         return host, port
@@ -73,6 +76,9 @@ class _Changing(Masters):
 
     def doubt(self, address: Address) -> None:
         self._doubted.add(address)
+
+    def trust(self, address: Address) -> None:
+        self._doubted.discard(address)
 
     def _search(self) -> None:
         raise NotImplementedError

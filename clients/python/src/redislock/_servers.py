@@ -72,7 +72,8 @@ class Servers:
             return
         loop = asyncio.get_running_loop()
         if not (pool := self._loops.get(loop)):
-            self._loops = {other: pool for other, pool in self._loops.items() if not other.is_closed()}
+            for other in [other for other in list(self._loops) if other.is_closed()]:
+                self._loops.pop(other, None)
             pool = self._loops[loop] = _LoopPool(self.connector, self.masters.doubt)
             await anext(pool.lifetime)
         if call.repeats and pool.turns[address, False].locked():
@@ -120,6 +121,7 @@ class Servers:
         except Exception:
             # As with the client, an open connection serves on while no sentinel answers.
             if (last := self.masters.last(call.key)) and self._idle[last, purpose]:
+                self.masters.trust(last)
                 return last
             raise
 

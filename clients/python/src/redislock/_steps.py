@@ -76,18 +76,20 @@ def acquire(claim: Claim) -> Steps[None]:
     claim.start()
     _exit.watch(claim)
     first = True
-    while not claim.accepted or claim.halted:
+    while not claim.accepted:
         if link.closing:
             raise LockError(f"the lock {claim.label} is not granted: {CLOSED}")
         if now() >= end:
-            raise link.servers.connector.silence()
+            raise explain(claim.last_error or link.servers.connector.silence(), claim.label)
         # The last request does not queue, because only then does the server tell quarantine from a held lock.
-        pause = POLL if claim.halted else (yield from _request(claim, end, last=now() >= wait_until, first=first))
-        first = False
-        if pause:
-            due = now() + pause if claim.halted else min(now() + pause, wait_until)
-            while (claim.halted or not claim.woken) and now() < due:
-                yield due - now()
+        pause = yield from _request(claim, end, last=now() >= wait_until, first=first)
+        first, due = False, min(now() + pause, wait_until)
+        while pause and not claim.woken and now() < due:
+            yield due - now()
+        while link.halted or now() < claim.halted_until:
+            if claim.accepted:
+                claim.lose(_exit.ENDS)  # The exit may have released it.
+            yield POLL
     if link.closing:
         claim.lose(CLOSED)
     check(claim)
@@ -114,9 +116,13 @@ def _request(claim: Claim, end: float, *, last: bool, first: bool) -> Steps[floa
     if not claim.answered(call) or link.closing:
         claim.queued |= bool(call.reply)
         return 0
+    if not call.error or code(call.error):  # An error of the server says more than a later silence.
+        claim.last_error = call.error
     if call.error:
-        if last or not is_temporary(call.error, reached=link.servers.reached):
+        if not is_temporary(call.error, reached=link.servers.reached):
             raise explain(call.error, claim.label)
+        if last:
+            raise explain(claim.last_error or call.error, claim.label)
         claim.queued |= queue
         return POLL
     if call.reply:
