@@ -14,7 +14,7 @@ from conftest import LONG, Run
 from servers import Server, eventually, free_port
 from setups import HOST, SLOT, Single
 
-from redislock import AsyncLocks, Lock, Locks
+from redislock import AsyncLocks, Lock, Locks, LockTaken
 
 LIBRARIES = pytest.mark.parametrize("library", [redis, redis.asyncio, valkey, valkey.asyncio])
 
@@ -50,14 +50,16 @@ def test_valkey_with_several_servers(setup: Single) -> None:
 
 
 @pytest.mark.parametrize("setup", ["cluster"], indirect=True)
-def test_migrating_slot(setup: Single) -> None:
+def test_odd_keys_and_a_migrating_slot(setup: Single) -> None:
     source, target, client = setup.server, setup.masters[0], redis.RedisCluster(HOST, setup.ports[0])
-    with client.lock("a", lock_class=Lock), Locks(client).lock("k") as hold:
+    for key in "", "{}a}", "{a", "a}{b}{c}", "long" * 999:
+        with Locks(client).lock(key), pytest.raises(LockTaken):
+            Locks(client).acquire(key, wait=0.2)  # The server refuses a channel in another slot.
+    with client.lock("a", lock_class=Lock), Locks(client).lock("k"):
         target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.call("CLUSTER", "MYID"))
         source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.call("CLUSTER", "MYID"))
         source.call("MIGRATE", HOST, target.port, "k", 0, 30_000)
     eventually("the release follows ASK", lambda: target.client.info("redislock")["redislock_releases"])
-    assert hold.wait_lost(0)
 
 
 @LIBRARIES

@@ -1,9 +1,9 @@
 """Finds the master of a key."""
 
 import copy
+import itertools
 import random
 import threading
-from array import array
 from binascii import crc_hqx
 from contextlib import closing
 from functools import cache
@@ -125,8 +125,10 @@ class Cluster(_Changing):
         return self._slots[self._slot(key)]  # type: ignore[no-any-return]
 
     def tag(self, key: bytes) -> bytes:
-        """Returns a hash tag of the key's slot. Not every key can stand in braces."""
-        return b"{%d}" % _tags()[self._slot(key)]
+        """Returns a short hash tag of the key's slot."""
+        inner, brace, _ = key.partition(b"{")[2].partition(b"}")
+        tag = inner if inner and brace else key
+        return b"{%b}" % (tag if 0 < len(tag) <= 200 and b"}" not in tag else _number_in(self._slot(key)))
 
     def parse(self, host: str, port: int, sender: Address) -> Address:
         address = (host or (sender[0] if sender else ""), port)
@@ -162,12 +164,8 @@ class Cluster(_Changing):
 
 
 @cache
-def _tags() -> "array[int]":
-    """Returns a number in each slot. The numbers below 110,000 reach all slots."""
-    tags = array("i", [0]) * SLOTS
-    for number in range(110_000):
-        tags[crc_hqx(b"%d" % number, 0) % SLOTS] = number
-    return tags
+def _number_in(slot: int) -> bytes:
+    return next(tag for number in itertools.count() if crc_hqx(tag := b"%d" % number, 0) % SLOTS == slot)
 
 
 def masters_of(connector: Connector) -> Masters:
