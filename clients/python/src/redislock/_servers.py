@@ -27,7 +27,6 @@ class Call:
     error: Exception | None = None
     done = False
     urgent = True  # others may wait for it, so it goes before requests that only enter or stay in a queue
-    repeats = False  # it only keeps a position, but becomes urgent if the server grants the lock meanwhile
     address: Address = ()
     sent_at = 0.0
 
@@ -76,8 +75,6 @@ class Servers:
                 self._loops.pop(other, None)
             pool = self._loops[loop] = _LoopPool(self.connector, self.masters.doubt)
             await anext(pool.lifetime)
-        if call.repeats and pool.turns[address, False].locked():
-            return
         try:
             call.reply, call.done = await pool.exchange(address, call), True
             self.reached = True
@@ -194,7 +191,7 @@ class _LoopPool:
     def __init__(self, connector: Connector, doubt: Callable[[Address], None]) -> None:
         self._connector, self._doubt = connector, doubt
         self._idle: dict[Address, list[Any]] = defaultdict(list)
-        self.turns: dict[object, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(LOOP_CONNECTIONS))
+        self._turns: dict[object, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(LOOP_CONNECTIONS))
         self._open: set[Any] = set()
         self._closing: asyncio.Future[None] | None = None
         self.lifetime = self._live()
@@ -210,7 +207,7 @@ class _LoopPool:
         self._closing = asyncio.ensure_future(self._close(*self._open))
 
     async def exchange(self, address: Address, call: Call) -> Any:
-        turns = self.turns[address, call.urgent]
+        turns = self._turns[address, call.urgent]
         if turns.locked():
             async with time_limit(min(call.time_left(), 1e6)):
                 await turns.acquire()

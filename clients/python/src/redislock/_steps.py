@@ -108,7 +108,7 @@ def _request(claim: Claim, end: float, *, last: bool, first: bool) -> Steps[floa
         words += "QUEUE", milliseconds(keep)
     unanswered, claim.unanswered = claim.unanswered, True
     urgent, call = claim.woken, claim.notifying(words, channel, lambda: 0 if link.closing else end - now())
-    call.urgent, call.repeats = urgent, not (first or urgent)
+    call.urgent = urgent
     call = yield from send(claim, call)
     # With redislock.confirm-grants, UNBLOCKED can hide a grant that the new master knows.
     claim.queued |= queue and not call.error
