@@ -105,8 +105,8 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
     }
     // Only a cluster has shard channels. The channel must be in a slot of this server.
     let shard = own_key(server).map(|tag| ("ssubscribe", format!("{{{tag}}}:grants:0")));
-    for (command, channel) in [("subscribe", "doctor:0:grants:0".to_owned())].into_iter().chain(shard) {
-        // A subscribed connection accepts only further subscriptions.
+    let plain = ("subscribe", "doctor:0:grants:0".to_owned());
+    for (command, channel) in [plain].into_iter().chain(shard) {
         if matches!(refusal(server, &[command, &channel])?.0.as_str(), "NOPERM" | "ERR") {
             useful.insert(format!("+{command} &*:grants:*"));
         }
