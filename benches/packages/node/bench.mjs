@@ -47,10 +47,11 @@ async function compare() {
   }
   for (const child of children) child.disconnect();
   // The first round warms the compiler up.
-  const median = (ratio) => rounds.slice(1).map(ratio).sort((a, b) => a - b)[2].toFixed(2);
-  const ratios = ['cpu', 'wall', 'turns', 'longest'].map((name) => median(([ours, theirs]) => ours[name] / theirs[name]));
+  const median = (figure, digits = 2) => rounds.slice(1).map(figure).sort((a, b) => a - b)[2].toFixed(digits);
+  const ratios = ['cpu', 'wall', 'turns'].map((name) => median(([ours, theirs]) => ours[name] / theirs[name]));
+  const waits = [0, 1].map((side) => median((round) => round[side].longest, 0));
   const cluster = median(([ours, , cluster]) => cluster.turns / ours.turns);
-  console.log(`| TypeScript | redlock 5 | ${ratios.join(' | ')} | ${cluster} |`);
+  console.log(`| TypeScript | redlock 5 | ${ratios.join(' | ')} | ${waits.join(' / ')} ms | ${cluster} |`);
 }
 
 if (process.argv[2]) serve(process.argv[2]);
