@@ -132,6 +132,9 @@ func TestAClientThatConnectsThroughAHookOrIsWrapped(t *testing.T) {
 	client := closing(t, redis.NewClient(&redis.Options{Addr: filepath.Join(t.TempDir(), "no-socket")}))
 	client.AddHook(hook{address: s.address})
 	outlast(t, client, func() {})
+	redirected := closing(t, redis.NewClient(&redis.Options{Addr: startServer(t).address}))
+	redirected.AddHook(hook{address: s.address})
+	outlast(t, redirected, func() {})
 	outlast(t, struct{ *redis.Client }{s.Client}, func() {})
 }
 

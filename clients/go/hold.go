@@ -150,7 +150,15 @@ func (h *hold) extend(running context.Context, via redis.ProcessHook, replies ch
 	h.extending.Add(1)
 	go func() {
 		args := []any{h.unit.owner, h.ttl.Milliseconds(), "TOKEN", h.grant.number}
-		answer := h.runNotifying(running, call{name: "EXTEND", args: args, once: true, via: via}, forLosses)
+		extension := call{name: "EXTEND", args: args, once: true, via: via}
+		answer := h.runNotifying(running, extension, forLosses)
+		if saysLost(answer) { // A DialHook can lead the user's client to another server than the package's own pool.
+			extension.via = h.client.redis.Process
+			second := within(patience, func() reply { return h.runNotifying(running, extension, forLosses) })
+			if second.err == nil {
+				answer = second
+			}
+		}
 		h.extending.Done()
 		select {
 		case replies <- answer:

@@ -64,7 +64,9 @@ function startCourier(servers: Servers): Int32Array | undefined {
   if (commands.length === 0 || letters.length === 0) return;
   const steps = new Int32Array(new SharedArrayBuffer(4));
   try {
-    new Worker(COURIER, { eval: true, execArgv: [], env: {}, workerData: { letters, steps } });
+    // NODE_OPTIONS could load the program's own code into the thread.
+    const env = { ...process.env, NODE_OPTIONS: '' };
+    new Worker(COURIER, { eval: true, execArgv: [], env, workerData: { letters, steps } });
     return steps;
   } catch (error) {
     console.error(`redis-lock: the locks of this process stay until their leases expire: ${textOf(error)}`);

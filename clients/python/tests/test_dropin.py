@@ -88,6 +88,24 @@ def test_no_timeout_is_extended_or_fails(server: Server, monkeypatch: pytest.Mon
     assert not server.call("EXISTS", "other")
 
 
+def test_no_timeout_fails_if_extensions_would_miss_the_lock(server: Server) -> None:
+    client = redis.Redis(HOST, server.port, single_connection_client=True)
+    client.select(3)
+    with pytest.raises(redislock.LockError, match="SELECT"):
+        redislock.Lock(client, "k").acquire()
+    assert not client.exists("k")
+
+
+def test_a_lazy_proxy_counts_as_its_client(server: Server) -> None:
+    class Proxy:
+        def __getattribute__(self, name: str) -> Any:
+            return getattr(server.client, name)
+
+    client: Any = Proxy()
+    with redislock.Lock(client, "a"), redislock.Locks(client).lock("b"):
+        assert server.call("EXISTS", "a", "b") == 2
+
+
 def test_valkey(server: Server) -> None:
     with (
         pytest.raises(valkey.exceptions.LockNotOwnedError),

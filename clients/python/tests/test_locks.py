@@ -108,6 +108,7 @@ def test_decorator(server: Server) -> None:
     for (seen,) in (lock(server.call)("LOCK.INFO", "k")["held-by"] for _ in range(2)):
         assert (seen["owner"].split(":")[2], seen["ttl-ms"] > 500_000, seen["cooldown-ms"]) == ("booking", True, 7000)
     functions: list[Callable[..., Any]] = [generator, token_of, lambda: token_of(None), contextmanager(generator)]
+    functions.append(lambda: generator())
     for function in functions:
         with pytest.raises(TypeError, match="cannot decorate"):
             lock(function)()

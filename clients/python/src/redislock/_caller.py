@@ -102,5 +102,7 @@ def refuse_generator(function: Callable[..., Any], result: object = None) -> Non
     """The body of a generator runs after the call, and so without the lock. Another decorator can hide a generator."""
     if isinstance(result, Iterator | AsyncIterator | AbstractContextManager | AbstractAsyncContextManager):
         function = inspect.unwrap(function)
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    # A generator expression is a common way to return results that are complete.
+    is_generator = inspect.isasyncgen(result) or (inspect.isgenerator(result) and result.__name__ != "<genexpr>")
+    if is_generator or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a lock cannot decorate a generator function: use a block inside it")

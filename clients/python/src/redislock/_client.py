@@ -35,11 +35,13 @@ class Client(Protocol):
     def get_encoder(self) -> Any: ...
 
 
-def library_of(kind: type) -> tuple[Any, bool, bool]:
-    """Returns the library of a class of clients, whether it is for asyncio, and whether it is for a cluster."""
+def library_of(client: object) -> tuple[Any, bool, bool]:
+    """Returns the library of a client, whether it is for asyncio, and whether it is for a cluster."""
+    kind = client.__class__  # Unlike `type`, this sees through the lazy proxies of Flask and Django.
     for name in "redis", "redis.asyncio", "valkey", "valkey.asyncio":
-        library, module = name.partition(".")[0], sys.modules.get(name)
-        single, cluster = (getattr(module, library.title() + suffix, ()) for suffix in ("", "Cluster"))
+        library = name.partition(".")[0]
+        single = getattr(sys.modules.get(f"{name}.client"), library.title(), ())
+        cluster = getattr(sys.modules.get(f"{name}.cluster"), f"{library.title()}Cluster", ())
         if issubclass(kind, (single, cluster)):
             version = sys.modules[library].__version__
             if int(version.partition(".")[0]) < OLDEST_VERSION:
@@ -53,7 +55,7 @@ class Connector:
 
     def __init__(self, client: Any) -> None:
         self.client = client
-        self.library, self.is_async, self.is_cluster = library_of(type(client))
+        self.library, self.is_async, self.is_cluster = library_of(client)
         # A pool, or a node of a cluster for asyncio. Both have a class and arguments for connections.
         self._model: Any
         if self.is_cluster:

@@ -3,6 +3,7 @@
 import logging
 import os
 import sys
+from contextlib import suppress
 from functools import cache
 from typing import Any, Literal
 
@@ -13,7 +14,7 @@ from ._caller import BaseLocks
 from ._claim import GONE, Claim
 from ._client import REPLY_TIMEOUT, library_of
 from ._clock import now
-from ._errors import code, explain, lacks_module
+from ._errors import LockError, code, explain, lacks_module
 from ._options import Settings, milliseconds
 from ._servers import Call
 from ._threads import run
@@ -35,24 +36,21 @@ _RELEASE = _FIND + "return redis.call('LOCK.RELEASE', KEYS[1], hold.map.owner)"
 class _Keeper(BaseLocks):
     """Extends the leases of locks without a timeout, because the server has no endless leases."""
 
-    _proven = False
-
     def prove(self, key: str, owner: bytes) -> None:
-        """Raises the error that an extension would get. The owner holds nothing, so nothing changes."""
-        if not self._proven:
-            claim, end = self._claim([key], {}, owner), now() + REPLY_TIMEOUT
-            call = Call(claim.keys[0], claim.command("EXTEND", 1), lambda: end - now())
-            run(claim, _steps.send(claim, call)).result()
-            self._proven = True
+        """Extends a new lock once. The client may reach other keys than its connections do, as after SELECT."""
+        claim, end = self._claim([key], {}, owner), now() + REPLY_TIMEOUT
+        call = Call(claim.keys[0], claim.command("EXTEND", milliseconds(Settings.ttl)), lambda: end - now())
+        if not run(claim, _steps.send(claim, call)).result():
+            raise LockError(f"cannot extend the lock {claim.label}: does the client use SELECT, or change its keys?")
 
     def keep(self, key: str, owner: bytes, token: int, asked: float) -> Claim | None:
         claim = self._claim([key], {}, owner)
 
         def watch() -> None:
-            self._proven &= not claim.last_error
             if claim.loss and claim.stop():
-                if claim.loss != GONE:  # Another Lock object can release the lock with its token.
-                    logging.getLogger("redislock").error("%s", _steps.lost(claim))
+                # Another Lock object can release the lock with its token.
+                level = logging.WARNING if claim.loss == GONE else logging.ERROR
+                logging.getLogger("redislock").log(level, "%s", _steps.lost(claim))
                 _exit.unwatch(claim)
                 claim.finish()
 
@@ -73,7 +71,7 @@ class _Commands:
 
     def register_scripts(self) -> None:
         self._client = vars(self).get("redis") or vars(self)["valkey"]
-        self._library, is_async, _ = library_of(type(self._client))
+        self._library, is_async, _ = library_of(self._client)
         if is_async:
             raise TypeError("redislock.Lock needs a blocking client: use redislock.AsyncLocks with asyncio")
 
@@ -87,13 +85,13 @@ class _Commands:
         owner = self._owner(token, f":{os.urandom(_SUFFIX_BYTES).hex()}")
         lease = int(self.timeout * 1000) if self.timeout else milliseconds(Settings.ttl)
         try:
-            if keeper:
-                keeper.prove(self.name, owner)
             if unsure := getattr(self.local, "unsure", None):
                 self._client.execute_command("LOCK.RELEASE", self.name, unsure)
                 self.local.unsure = None
             asked = now()
             granted = self._client.execute_command("LOCK.ACQUIRE", self.name, owner, lease)
+            if granted and keeper:
+                self._prove(keeper, owner)
         except self._library.ResponseError as error:
             if code(error) == "UNBLOCKED":  # It can hide a grant that the new master knows.
                 self.local.unsure = owner
@@ -107,6 +105,14 @@ class _Commands:
             return False
         self.local.fencing_token, self.local.claim = granted, claim
         return True
+
+    def _prove(self, keeper: _Keeper, owner: bytes) -> None:
+        try:
+            keeper.prove(self.name, owner)
+        except BaseException:
+            with suppress(Exception):  # The first error says more, and the lease expires.
+                self._client.execute_command("LOCK.RELEASE", self.name, owner)
+            raise
 
     def locked(self) -> bool:
         return bool(self._client.exists(self.name))
@@ -174,7 +180,7 @@ class Lock(_Commands, redis.lock.Lock):
     """
 
     def __new__(cls, *arguments: Any, **options: Any) -> "Lock":
-        if cls is Lock and arguments and library_of(type(arguments[0]))[0].__name__ == "valkey":
+        if cls is Lock and arguments and library_of(arguments[0])[0].__name__ == "valkey":
             return _valkey_lock()(*arguments, **options)  # type: ignore[no-any-return]
         return super().__new__(cls)
 

@@ -81,7 +81,7 @@ class _Server(Servers):
 class _InMemory(BaseLocks):
     def __init__(self, **defaults: Unpack[Options]) -> None:
         """The `defaults` apply to all locks."""
-        super().__init__(redis.Redis(), **defaults)  # The client only encodes keys, and never connects.
+        super().__init__(redis.client.Redis(), **defaults)  # It only encodes keys, and never connects.
         self.guarded: list[tuple[Any, ...]] = []
         """The commands that `guard` has let through. They do not run, and their reply is None."""
 
