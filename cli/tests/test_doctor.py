@@ -43,7 +43,7 @@ def test_sentinel_needs_role(site: Site) -> None:
 
 def test_many_waiters(site: Site) -> None:
     site.use(*GOOD, "redislock.max-waiters 1").call("LOCK.ACQUIRE", "k", "other", 600_000)
-    site.start("redis-lock", "run", "k", "--", "true")
+    site.start("redis-cli", "-p", str(site.server.port), "LOCK.ACQUIRE", "k", "bob", "1000", "BLOCK", "0")
     eventually("it waits", lambda: site.server.waiters("k"))
     mend(site, "WARN maxclients")
 
@@ -107,7 +107,7 @@ def test_a_server_behind_a_tunnel_has_other_files(site: Site) -> None:
 
 
 def test_a_renamed_command(site: Site) -> None:
-    site.use(*GOOD, "rename-command CLIENT other")
+    site.use(*GOOD, "rename-command SUBSCRIBE other")
     assert list(faults(site)) == ["WARN acl"]
 
 

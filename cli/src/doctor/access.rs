@@ -107,8 +107,11 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
     let shard = own_key(server).map(|tag| ("ssubscribe", format!("{{{tag}}}:grants:0")));
     let plain = ("subscribe", "doctor:0:grants:0".to_owned());
     for (command, channel) in [plain].into_iter().chain(shard) {
-        if matches!(refusal(server, &[command, &channel])?.0.as_str(), "NOPERM" | "ERR") {
-            useful.insert(format!("+{command} &*:grants:*"));
+        let (code, detail) = refusal(server, &[command, &channel])?;
+        if code == "NOPERM" && detail.contains("channel") {
+            useful.insert("&*:grants:*".to_owned());
+        } else if code == "NOPERM" || code == "ERR" {
+            useful.insert(format!("+{command}"));
         }
     }
     let is_key_unknown = key == DEFAULT_KEY && needed.remove(&for_key);
