@@ -25,7 +25,7 @@ type reply struct {
 	answered instant
 	number   int64
 	err      error
-	channel  string // that of the option NOTIFY, or ""
+	channel  string // the argument of NOTIFY, or ""
 }
 
 // call is a lock command without its keys, and the way to send it.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Of the obstacles of several keys, the greatest counts.
+/// With several keys, the obstacle that comes last in this list counts.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     NoHolder,

@@ -23,7 +23,7 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How long a refusal counts. An operator may change the permissions, or upgrade the module.
 const SUSPENSION: Duration = Duration::from_secs(60);
 
-/// What an owner wants to hear of. A server can refuse each of the two.
+/// The kind of notifications that an owner requests. A server can refuse each kind.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Topic {
     /// `NOTIFY` with `QUEUE`. In a cluster, it needs a shard channel in the slot of the key.

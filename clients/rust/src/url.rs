@@ -96,7 +96,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Of two values, some libraries take the first, and others the last.
+    /// Refuses two different values, because libraries disagree about which one counts.
     fn set(&mut self, name: &str, encoded: &str) -> Result<(), String> {
         let value = percent_decode_str(encoded).decode_utf8();
         let value = value.map_err(|_| format!("the {name} is not UTF-8; write % as %25"))?;
