@@ -85,6 +85,10 @@ func start(t *testing.T, count int) ([]*server, *redsync.Redsync) {
 	return servers, redsync.New(all...)
 }
 
+// patient is for tests in which all servers answer. A request is dropped after a twentieth of the lease, and a busy
+// machine can exceed the 400 ms of the default lease.
+var patient = redsync.WithExpiry(10 * time.Minute)
+
 func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -343,7 +347,8 @@ func TestExtendCanAcquireAnExpiredLock(t *testing.T) {
 
 func TestAMajorityOfTheServersIsEnough(t *testing.T) {
 	servers, rs := start(t, 3)
-	first := lock(t, rs.NewMutex("key"))
+	lease := redsync.WithExpiry(30 * time.Second) // The package gives each server 1.5 s.
+	first := lock(t, rs.NewMutex("key", lease))
 	// Make the fencing token on the first server much larger than on the other two servers.
 	ahead := first.Token() + 600_000*4096
 	check(t, servers[0].Do(t.Context(), "LOCK.EXTEND", "key", first.Value(), 8000, "RAISE", ahead).Err())
@@ -353,15 +358,15 @@ func TestAMajorityOfTheServersIsEnough(t *testing.T) {
 	unlock(t, first)
 	check(t, servers[1].process.Signal(syscall.SIGSTOP))
 	begun := time.Now()
-	second := lock(t, rs.NewMutex("key"))
-	if took := time.Since(begun); took > 2*time.Second {
+	second := lock(t, rs.NewMutex("key", lease))
+	if took := time.Since(begun); took > 10*time.Second {
 		t.Errorf("the silent server delayed Lock by %v", took)
 	}
 	if second.Token() <= ahead {
 		t.Errorf("token %d was granted after %d", second.Token(), ahead)
 	}
 	var taken *redsync.ErrTaken
-	if err := rs.NewMutex("key").TryLock(); !errors.As(err, &taken) || len(taken.Nodes) != 2 {
+	if err := rs.NewMutex("key", lease).TryLock(); !errors.As(err, &taken) || len(taken.Nodes) != 2 {
 		t.Error(err)
 	}
 	unlock(t, second)
@@ -369,13 +374,13 @@ func TestAMajorityOfTheServersIsEnough(t *testing.T) {
 	// server knows the latest token, the next token must be larger.
 	check(t, servers[1].process.Signal(syscall.SIGCONT))
 	check(t, servers[0].process.Signal(syscall.SIGSTOP))
-	third := lock(t, rs.NewMutex("key"))
+	third := lock(t, rs.NewMutex("key", lease))
 	if third.Token() <= second.Token() {
 		t.Errorf("token %d was granted after %d", third.Token(), second.Token())
 	}
 	unlock(t, third)
 	check(t, servers[2].process.Kill())
-	if err := rs.NewMutex("key", redsync.WithTries(2), redsync.WithFailFast(true)).Lock(); err == nil {
+	if err := rs.NewMutex("key", lease, redsync.WithTries(2), redsync.WithFailFast(true)).Lock(); err == nil {
 		t.Error("one of three servers was enough")
 	}
 }
@@ -387,7 +392,7 @@ func TestLockNeedsOneRequestToEachServer(t *testing.T) {
 		check(t, s.ConfigResetStat(t.Context()).Err())
 	}
 	for range 5 {
-		unlock(t, lock(t, rs.NewMutex("key")))
+		unlock(t, lock(t, rs.NewMutex("key", patient)))
 	}
 	for _, s := range servers {
 		calls := s.Info(t.Context(), "commandstats").Val()
@@ -438,7 +443,7 @@ func TestSeveralServersGrantRisingTokens(t *testing.T) {
 	servers, rs := start(t, 3)
 	var latest atomic.Int64
 	count(t, servers[0], func(int) mutex {
-		return &rising{rs.NewMutex("key", redsync.WithRetryDelayFunc(func(int) time.Duration {
+		return &rising{rs.NewMutex("key", patient, redsync.WithRetryDelayFunc(func(int) time.Duration {
 			return rand.N(20 * time.Millisecond)
 		})), t, &latest}
 	})
