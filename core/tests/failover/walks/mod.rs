@@ -212,7 +212,7 @@ fn no_lock_has_two_holders() {
 }
 
 #[test]
-#[ignore = "make test-model"]
+#[ignore = "too slow for make test: make test-model runs it"]
 fn more_walks_find_no_two_holders() {
     check(1_000..8_000);
 }
