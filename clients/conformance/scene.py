@@ -3,6 +3,7 @@
 import os
 import shlex
 import signal
+import sys
 import time
 from typing import Any
 
@@ -35,7 +36,7 @@ class Scene:
         with self.log.open("a") as log:
             worker = Process(shlex.split(os.environ["WORKER"]) + pairs(arguments), stderr=log)
         self.setup.cleanup.callback(worker.kill)
-        worker.read("ready")
+        self.positions = int(worker.read("ready").removeprefix("positions=") or sys.maxsize)
         return worker
 
     def asker(self, key: str = "k", **options: int) -> Process:

@@ -40,7 +40,7 @@ def test_thousand_waiters(scene: Scene) -> None:
     worker = scene.worker()
     scene.take()
     start_crowd(worker, callers=1000, log="{k}log")
-    scene.expect_waiters(1000)
+    scene.expect_waiters(min(1000, scene.positions))
     assert scene.server.client.info("clients")["connected_clients"] < 50
     scene.free()
     eventually("all have had the lock", lambda: scene.server.call("LLEN", "{k}log") == 1000, 3 * PATIENCE_S)

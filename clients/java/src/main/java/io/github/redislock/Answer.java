@@ -1,0 +1,82 @@
+package io.github.redislock;
+
+import io.lettuce.core.RedisCommandExecutionException;
+import java.util.Set;
+import org.jspecify.annotations.Nullable;
+
+/** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
+record Answer(@Nullable Object value, @Nullable Throwable error) {
+    static final Answer SILENCE = failure("the server does not answer");
+
+    /** A former master can send these errors. */
+    private static final Set<String> OUTDATED =
+            Set.of("NOREPLICAS", "READONLY", "UNBLOCKED", "MASTERDOWN", "CLUSTERDOWN");
+
+    private static final Set<String> PASSING =
+            Set.of("MOVED", "ASK", "LOADING", "TRYAGAIN", "BUSY", "QUARANTINE", "WRONGTYPE");
+
+    static Answer failure(String text) {
+        return new Answer(null, new LockException(text, null));
+    }
+
+    /** Lettuce wraps the errors that the server sends while a connection opens, such as WRONGPASS. */
+    static Answer of(Throwable error) {
+        for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+            if (cause instanceof RedisCommandExecutionException) return new Answer(null, cause);
+        }
+        return new Answer(null, error);
+    }
+
+    /** Returns the integer reply, or 0. */
+    long number() {
+        return value instanceof Long number ? number : 0;
+    }
+
+    boolean failed() {
+        return error != null;
+    }
+
+    /** Whether the server has sent an error. */
+    boolean isRefusal() {
+        return error instanceof RedisCommandExecutionException;
+    }
+
+    boolean is(String start) {
+        return isRefusal() && text().startsWith(start);
+    }
+
+    boolean isOutdated() {
+        return isRefusal() && OUTDATED.contains(code());
+    }
+
+    boolean isPassingRefusal() {
+        return isOutdated() || (isRefusal() && PASSING.contains(code()));
+    }
+
+    /** With confirmed grants, a demoted master answers UNBLOCKED to commands that it has already applied. */
+    boolean mayHaveRun() {
+        return failed() && (!isRefusal() || is("UNBLOCKED"));
+    }
+
+    String text() {
+        if (error == null) return "";
+        Throwable root = error;
+        while (root.getCause() != null) root = root.getCause();
+        String text = error.getMessage() == null ? error.toString() : error.getMessage();
+        return error.getCause() == null ? text : text + ": " + root;
+    }
+
+    /** Turns the error into an exception of this package. */
+    LockException explain(String label) {
+        String text = label + ": " + text();
+        if (is("ERR unknown command"))
+            return new LockException(label + ": this server has not loaded redis-lock", error);
+        if (is("WRONGTYPE")) return new LockTakenException(label + ": held by a client of another kind", error);
+        if (is("QUARANTINE")) return new QuarantineException(text, error);
+        return is("DEADLOCK") ? new DeadlockException(text, error) : new LockException(text, error);
+    }
+
+    private String code() {
+        return text().split(" ", 2)[0];
+    }
+}

@@ -1,0 +1,76 @@
+package io.github.redislock;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+
+/** All waits and holds of one Locks, and what the server does not offer them. */
+final class Audience {
+    /** A wait or a hold, as the connections see it. */
+    interface Listener {
+        String owner();
+
+        /** Whether the latest command went to this master. A slot of -1 stands for all slots. */
+        boolean isAt(String address, int slot);
+
+        /** Makes it ask the server again. */
+        void wake();
+
+        /** Ends the wait with an error, or tells the holder of a loss. */
+        void interrupt(String reason);
+
+        /** Makes the lock end soon after the process, and completes when the server knows that. */
+        CompletableFuture<?> endWithProcess();
+    }
+
+    /** The user may not use the channels. */
+    boolean lacksChannels;
+
+    boolean lacksShardChannels;
+    /** Older modules know NOTIFY only with QUEUE. */
+    boolean lacksLossReports;
+
+    private final Set<Listener> all = new LinkedHashSet<>();
+    private final Map<String, Set<Listener>> byOwner = new HashMap<>();
+    private Runnable onEmpty = () -> {};
+
+    void add(Listener listener) {
+        all.add(listener);
+        byOwner.computeIfAbsent(listener.owner(), owner -> new LinkedHashSet<>(2))
+                .add(listener);
+    }
+
+    void remove(Listener listener) {
+        if (!all.remove(listener)) return;
+        byOwner.computeIfPresent(
+                listener.owner(), (owner, same) -> same.remove(listener) && same.isEmpty() ? null : same);
+        if (all.isEmpty()) onEmpty.run();
+    }
+
+    int size() {
+        return all.size();
+    }
+
+    List<Listener> all() {
+        return new ArrayList<>(all);
+    }
+
+    List<Listener> at(String address, int slot) {
+        return all.stream().filter(listener -> listener.isAt(address, slot)).toList();
+    }
+
+    void wake(String owner) {
+        for (Listener listener : List.copyOf(byOwner.getOrDefault(owner, Set.of()))) listener.wake();
+    }
+
+    /** Interrupts all, and runs the action when the last one has left. */
+    void dismiss(String reason, Runnable action) {
+        onEmpty = action;
+        if (all.isEmpty()) action.run();
+        for (Listener listener : all()) listener.interrupt(reason);
+    }
+}

@@ -1,0 +1,120 @@
+package io.github.redislock;
+
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** The commands of one request for a lock, from the first one until the server has forgotten the request. */
+final class Claim {
+    /** The pause before a command is repeated without a notification. */
+    static final int POLL_MS = 50;
+    /** A caller waits for this long for a release, which then goes on in the background. */
+    static final int RELEASE_MS = 500;
+    /** For this long, the server refuses a delayed ACQUIRE, and the package repeats a failed RELEASE. */
+    private static final int CANCEL_MS = 10_000;
+
+    final Link link;
+    final List<String> keys;
+    final Owner owner;
+    final LockOptions options;
+    final int slot;
+    /** Whether a command got no answer, and may still reach the server. */
+    boolean isInDoubt;
+
+    private @Nullable Master master;
+    /** Whether the keys have moved to a master that does not have their slot yet. */
+    private boolean isMoving;
+
+    Claim(Link link, List<String> keys, Owner owner, LockOptions options) {
+        this.link = link;
+        this.keys = keys;
+        this.owner = owner;
+        this.options = options;
+        this.slot = link.slotOf(keys.get(0));
+    }
+
+    /** Returns the end of a lease, less a margin for clocks that run at different speeds. */
+    static double validUntil(double asked, long ttl) {
+        return asked + ttl * 0.99 - 2;
+    }
+
+    String label() {
+        return "lock " + String.join(", ", keys);
+    }
+
+    boolean isAt(String address, int slot) {
+        return master != null && master.address.equals(address) && (slot < 0 || slot == this.slot);
+    }
+
+    /** Whether the server will report the grant, so that the caller need not poll. */
+    boolean hearsGrants() {
+        return !isMoving && master != null && master.notices.hearsGrants(slot);
+    }
+
+    List<Object> command(String verb, Object... arguments) {
+        var words = new ArrayList<Object>(12);
+        if (keys.size() == 1) words.add("LOCK." + verb);
+        else Collections.addAll(words, "LOCK.M" + verb, keys.size());
+        words.addAll(keys);
+        words.add(owner.name);
+        Collections.addAll(words, arguments);
+        return words;
+    }
+
+    List<Object> cancellation() {
+        return command("RELEASE", "CANCEL", CANCEL_MS);
+    }
+
+    void send(List<Object> words, Master.Lane lane, Consumer<Answer> then) {
+        link.call(slot, (master, asking, next) -> master.send(words, asking, lane, next), then);
+    }
+
+    /** Adds NOTIFY to the command if the server accepts that. */
+    void sendWithNotify(List<Object> words, Master.Lane lane, boolean queues, Consumer<Answer> then) {
+        Audience audience = link.audience;
+        boolean notifies = !audience.lacksChannels && (queues || !audience.lacksLossReports);
+        Link.Sender sender = (master, asking, next) -> {
+            this.master = master;
+            isMoving = asking;
+            var all = new ArrayList<>(words);
+            if (notifies) Collections.addAll(all, "NOTIFY", master.notices.channelOf(queues ? slot : -1));
+            master.send(all, asking, lane, next);
+        };
+        link.call(slot, sender, answer -> {
+            if (notifies && answer.is("NOPERM") && answer.text().contains("channel of NOTIFY")) {
+                audience.lacksChannels = true;
+            } else if (notifies && !queues && (answer.is("ERR syntax error") || answer.is("ERR wrong number"))) {
+                audience.lacksLossReports = true;
+            } else {
+                if (master != null && !answer.failed()) master.prepare();
+                then.accept(answer);
+                return;
+            }
+            sendWithNotify(words, lane, queues, then);
+        });
+    }
+
+    /** Sends the last command until it is answered. If that needs several tries, the claim is in doubt. */
+    void end(Supplier<List<Object>> farewell, Master.Lane lane, Consumer<Answer> then) {
+        end(farewell, lane, Loop.now() + CANCEL_MS, then);
+    }
+
+    /** Lets later nested requests use the owner for these keys again. */
+    void freeKeys() {
+        if (!isInDoubt) for (String key : keys) owner.keys.remove(key);
+    }
+
+    private void end(Supplier<List<Object>> farewell, Master.Lane lane, double until, Consumer<Answer> then) {
+        send(farewell.get(), lane, answer -> {
+            isInDoubt |= answer.mayHaveRun();
+            if (answer.failed() && !answer.is("WRONGTYPE") && link.isTemporary(answer) && Loop.now() < until) {
+                link.loop.new Timer(() -> end(farewell, lane, until, then)).set(Loop.now() + POLL_MS);
+            } else {
+                then.accept(answer);
+            }
+        });
+    }
+}

@@ -1,0 +1,256 @@
+package io.github.redislock;
+
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A fair, reentrant lock that belongs to a thread. The object has no state: all objects with the same key and the same
+ * {@link Locks} are one lock. The lease is extended until the thread unlocks it or ends.
+ *
+ * <pre>{@code
+ * FencedLock lock = locks.lock("seat:42");
+ * lock.lock();
+ * try {
+ *     lock.hold().guard("SET", "seat:42:guest", "alice");
+ * } finally {
+ *     lock.unlock();
+ * }
+ * }</pre>
+ *
+ * <p>All locks of a thread have one owner. So if two threads take two locks in opposite orders, one of them gets a
+ * {@link DeadlockException}. Each method that locks throws a {@link LockException} if the server fails.
+ */
+public final class FencedLock implements Lock {
+    private final Requests requests;
+    private final ThreadLocal<@Nullable ThreadHolds> threads;
+    private final String key;
+    private final LockOptions options;
+
+    /** Gets the result of a request, with or without regard to interrupts. */
+    private interface Patience<E extends Exception> {
+        Lease await(Requests.Request request) throws E;
+    }
+
+    FencedLock(Requests requests, ThreadLocal<@Nullable ThreadHolds> threads, String key, LockOptions options) {
+        this.requests = requests;
+        this.threads = threads;
+        this.key = Objects.requireNonNull(key, "key");
+        this.options = Objects.requireNonNull(options, "options");
+    }
+
+    /** {@return the name of the lock} */
+    public String key() {
+        return key;
+    }
+
+    @Override
+    public void lock() {
+        enter(options, Requests.Request::join);
+    }
+
+    /**
+     * Is like {@link #lock()}, with a fixed lease.
+     *
+     * @param lease the lock is lost after this time; see {@link #tryLock(long, long, TimeUnit)}
+     * @param unit the unit of the lease
+     */
+    public void lock(long lease, TimeUnit unit) {
+        enter(options.withTimes(options.waitMs, atMostMs(lease, unit)), Requests.Request::join);
+    }
+
+    @Override
+    public void lockInterruptibly() throws InterruptedException {
+        lockInterruptibly(0, TimeUnit.MILLISECONDS);
+    }
+
+    /**
+     * Is like {@link #lockInterruptibly()}, with a fixed lease.
+     *
+     * @param lease the lock is lost after this time; see {@link #tryLock(long, long, TimeUnit)}
+     * @param unit the unit of the lease
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void lockInterruptibly(long lease, TimeUnit unit) throws InterruptedException {
+        if (Thread.interrupted()) throw new InterruptedException();
+        enter(options.withTimes(options.waitMs, atMostMs(lease, unit)), Requests.Request::get);
+    }
+
+    /** Takes the lock if it is free and nobody waits for it. */
+    @Override
+    public boolean tryLock() {
+        return tryEnter(options.withTimes(0, options.atMostMs), Requests.Request::join);
+    }
+
+    @Override
+    public boolean tryLock(long wait, TimeUnit unit) throws InterruptedException {
+        return tryLock(wait, 0, unit);
+    }
+
+    /**
+     * Waits for the lock, and takes it for a fixed lease. The package extends the ttl until that lease ends, so a crash
+     * frees the lock after the ttl. If the thread enters the lock again, the later end counts.
+     *
+     * @param wait the longest wait
+     * @param lease the lock is lost after this time, or after 10 ms if that is longer; zero or less sets no fixed lease
+     * @param unit the unit of both times
+     * @return false if others hold the lock, if the server is in quarantine, or if the thread holds a weaker mode
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean tryLock(long wait, long lease, TimeUnit unit) throws InterruptedException {
+        if (Thread.interrupted()) throw new InterruptedException();
+        double waitMs = Math.max(0, unit.toMillis(wait));
+        return tryEnter(options.withTimes(waitMs, atMostMs(lease, unit)), Requests.Request::get);
+    }
+
+    /**
+     * Leaves the lock once, and releases it the last time. An interrupt does not end the call, and stays set.
+     *
+     * @throws LockLostException if the lock was lost
+     * @throws IllegalMonitorStateException if the thread has not entered the lock
+     */
+    @Override
+    public void unlock() {
+        ThreadHolds.Entry entry = entered();
+        if (options.isExclusive()) entry.exclusive--;
+        else entry.shared--;
+        if (entry.exclusive + entry.shared == 0) {
+            ThreadHolds holds = Objects.requireNonNull(threads.get());
+            holds.entries.remove(key);
+            if (holds.entries.isEmpty()) threads.remove();
+            entry.hold.close();
+            return;
+        }
+        if (options.isExclusive() && entry.exclusive == 0)
+            Loop.await(entry.hold.lease.downgrade(entry.weaker), Claim.RELEASE_MS);
+        entry.hold.check();
+    }
+
+    /**
+     * {@return the hold of this thread, with its token} Leave it with {@link #unlock}, not with {@link Hold#close}.
+     *
+     * @throws IllegalMonitorStateException if the thread has not entered the lock
+     */
+    public Hold hold() {
+        return entered().hold;
+    }
+
+    /** {@return whether this thread has entered the lock, and has not lost it} This asks no server. */
+    public boolean isHeldByCurrentThread() {
+        return getHoldCount() > 0;
+    }
+
+    /** {@return how often this thread has entered the lock, or 0 if it has lost it} */
+    public int getHoldCount() {
+        ThreadHolds.Entry entry = entry();
+        return entry != null && entry.hold.isHeld() ? countOf(entry) : 0;
+    }
+
+    /** {@return whether anybody holds the key: alone if this lock is exclusive, and otherwise in another mode} */
+    public boolean isLocked() {
+        Object info = ask("LOCK.INFO").value();
+        Object mode = info instanceof List<?> list
+                ? list.get(list.indexOf("mode") + 1)
+                : ((Map<?, ?>) Objects.requireNonNull(info)).get("mode");
+        return mode != null && mode.equals("exclusive") == options.isExclusive();
+    }
+
+    /**
+     * Deletes the key, so that all its holders lose the lock.
+     *
+     * @return whether the key existed
+     */
+    public boolean forceUnlock() {
+        return ask("DEL").number() == 1;
+    }
+
+    /** Is not supported. */
+    @Override
+    public Condition newCondition() {
+        throw new UnsupportedOperationException("redis-lock has no conditions: use a list, a stream or pub/sub");
+    }
+
+    @Override
+    public boolean equals(@Nullable Object other) {
+        return other instanceof FencedLock lock
+                && requests.equals(lock.requests)
+                && key.equals(lock.key)
+                && options.limit == lock.options.limit;
+    }
+
+    @Override
+    public int hashCode() {
+        return key.hashCode();
+    }
+
+    @Override
+    public String toString() {
+        return "lock " + key;
+    }
+
+    private double atMostMs(long lease, TimeUnit unit) {
+        return lease <= 0 ? options.atMostMs : Math.max(LockOptions.MIN_TTL_MS, unit.toMillis(lease));
+    }
+
+    private <E extends Exception> boolean tryEnter(LockOptions options, Patience<E> patience) throws E {
+        try {
+            enter(options, patience);
+            return true;
+        } catch (LockTakenException | QuarantineException | NestedLockException e) {
+            return false;
+        }
+    }
+
+    private <E extends Exception> void enter(LockOptions options, Patience<E> patience) throws E {
+        ThreadHolds.Entry entry = entry();
+        if (entry != null && entry.hold.isHeld() && !covers(entry)) {
+            throw new NestedLockException(this + ": this thread holds it in another mode", null);
+        }
+        // A lost lock is requested anew. Its unlock then fails, because the new hold counts from zero.
+        if (entry == null || !entry.hold.lease.prolong(options.atMostMs)) {
+            ThreadHolds holds = Objects.requireNonNullElseGet(threads.get(), ThreadHolds::new);
+            Lease lease = patience.await(requests.start(List.of(key), options, holds.owner()));
+            lease.thread = Thread.currentThread();
+            entry = new ThreadHolds.Entry(new Hold(requests, lease, null), options);
+            holds.add(key, entry);
+            threads.set(holds);
+        }
+        if (options.isExclusive()) {
+            entry.exclusive++;
+        } else {
+            entry.shared++;
+            entry.weaker = options;
+        }
+    }
+
+    /** Whether the thread's hold protects what this lock asks for. */
+    private boolean covers(ThreadHolds.Entry entry) {
+        return options.isExclusive() ? entry.exclusive > 0 : entry.shared == 0 || entry.weaker.limit == options.limit;
+    }
+
+    private int countOf(ThreadHolds.Entry entry) {
+        return options.isExclusive() ? entry.exclusive : entry.shared;
+    }
+
+    private ThreadHolds.@Nullable Entry entry() {
+        ThreadHolds holds = threads.get();
+        return holds == null ? null : holds.entries.get(key);
+    }
+
+    private ThreadHolds.Entry entered() {
+        ThreadHolds.Entry entry = entry();
+        if (entry == null || countOf(entry) == 0)
+            throw new IllegalMonitorStateException(this + ": not held by this thread");
+        return entry;
+    }
+
+    private Answer ask(String command) {
+        Answer answer = requests.link.ask(key, List.of(command, key)).join();
+        if (answer.failed()) throw answer.explain(toString());
+        return answer;
+    }
+}

@@ -1,0 +1,46 @@
+package io.github.redislock;
+
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * Lets only the first waiters of a lock into the server's queue. Each of those repeats its request once a second, which
+ * would be most of the server's work with thousands of waiting threads. The others wait here, in order.
+ */
+final class Gate {
+    static final int WIDTH = 64;
+
+    private static final class Crowd {
+        final Set<Runnable> outside = new LinkedHashSet<>();
+        int inside;
+    }
+
+    private final Map<List<String>, Crowd> crowds = new HashMap<>();
+
+    /** Runs the waiter now, or when it is its turn. */
+    void enter(List<String> keys, Runnable waiter) {
+        Crowd crowd = crowds.computeIfAbsent(keys, unused -> new Crowd());
+        if (crowd.inside == WIDTH) {
+            crowd.outside.add(waiter);
+        } else {
+            crowd.inside++;
+            waiter.run();
+        }
+    }
+
+    /** Must be called once after each `enter`, with the same objects. */
+    void leave(List<String> keys, Runnable waiter) {
+        Crowd crowd = crowds.get(keys);
+        if (crowd == null || crowd.outside.remove(waiter)) return;
+        if (crowd.outside.isEmpty()) {
+            if (--crowd.inside == 0) crowds.remove(keys);
+            return;
+        }
+        Runnable next = crowd.outside.iterator().next();
+        crowd.outside.remove(next);
+        next.run();
+    }
+}

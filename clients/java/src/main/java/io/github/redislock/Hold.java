@@ -1,0 +1,242 @@
+package io.github.redislock;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A lock that is held. The package extends its lease until it is closed or lost. A hold belongs to no thread, so any
+ * thread can use and close it.
+ *
+ * <pre>{@code
+ * try (Hold hold = locks.acquire("seat:42")) {
+ *     hold.lost().thenRun(Thread.currentThread()::interrupt);
+ *     hold.guard("SET", "seat:42:guest", "alice");
+ * }
+ * }</pre>
+ */
+public final class Hold implements AutoCloseable {
+    /** A cluster refuses commands for a moment while a slot moves. They have not run, so they can be repeated. */
+    private static final int MAX_TRIES = 16;
+
+    final Lease lease;
+    private final Requests requests;
+    private final @Nullable Hold enclosing;
+
+    Hold(Requests requests, Lease lease, @Nullable Hold enclosing) {
+        this.requests = requests;
+        this.lease = lease;
+        this.enclosing = enclosing;
+    }
+
+    static Hold acquire(Requests requests, Collection<String> keys, LockOptions options, @Nullable Hold enclosing)
+            throws InterruptedException {
+        if (Thread.interrupted()) throw new InterruptedException();
+        return new Hold(requests, start(requests, keys, options, enclosing).get(), enclosing);
+    }
+
+    static CompletableFuture<Hold> acquireAsync(
+            Requests requests, Collection<String> keys, LockOptions options, @Nullable Hold enclosing) {
+        var future = new CompletableFuture<Hold>();
+        try {
+            Requests.Request request = start(requests, keys, options, enclosing);
+            request.whenComplete((lease, error) -> {
+                if (error != null) future.completeExceptionally(error);
+                else if (!future.complete(new Hold(requests, lease, enclosing))) request.cancel();
+            });
+            future.whenComplete((hold, error) -> {
+                if (hold == null) request.cancel();
+            });
+        } catch (LockException e) {
+            future.completeExceptionally(e);
+        }
+        return future;
+    }
+
+    private static Requests.Request start(
+            Requests requests, Collection<String> names, LockOptions options, @Nullable Hold enclosing) {
+        List<String> keys = Requests.listOf(names);
+        if (enclosing == null) return requests.start(keys, options, null);
+        enclosing.check();
+        for (String key : keys) {
+            var modes = new ArrayList<>(List.of(options));
+            for (Hold outer = enclosing; outer != null; outer = outer.enclosing) {
+                Claim claim = outer.lease.claim;
+                if (!outer.lease.isReleased() && claim.keys.contains(key)) modes.add(claim.options);
+            }
+            if (!modes.stream().allMatch(mode -> mode.allowsMoreThan(modes.size() - 1))) {
+                throw new NestedLockException("lock " + key + ": requested inside its own work", null);
+            }
+        }
+        return requests.start(keys, options, enclosing.lease.claim.owner);
+    }
+
+    /** {@return the fencing token, which is larger than all earlier tokens of these keys} */
+    public long token() {
+        return lease.token;
+    }
+
+    /** {@return whether the lock is neither released nor lost} This reads the local clock, and asks no server. */
+    public boolean isHeld() {
+        return lease.isHeld();
+    }
+
+    /** {@return how long the lock stays held if no further extension succeeds} */
+    public Duration remaining() {
+        return Duration.ofMillis((long) lease.remainingMs());
+    }
+
+    /**
+     * Stops work that has lost its lock. This reads the local clock, and asks no server.
+     *
+     * @throws LockLostException if the lock is lost or released
+     */
+    public void check() {
+        if (lease.isHeld()) return;
+        lease.throwIfLost();
+        throw new LockLostException(lease.claim.label() + ": released", null);
+    }
+
+    /** {@return a future that completes with the reason when the lock is lost} Its callbacks may block. */
+    public CompletableFuture<LockLostException> lost() {
+        return lease.lost;
+    }
+
+    /**
+     * Runs a write command if the lock is still held. The command is never sent twice. An interrupt does not end the
+     * call, and stays set.
+     *
+     * @param command the name of the command, such as {@code "SET"}
+     * @param arguments strings, numbers or byte arrays
+     * @return the reply: a String, a Long, a Double, a List or null
+     * @throws LockLostException if the lock is lost, so that the command has not run
+     * @throws LockException if the server has refused the command, or if it may have run but got no reply
+     */
+    public @Nullable Object guard(String command, Object... arguments) {
+        String key = lease.claim.keys.get(0);
+        var words =
+                new ArrayList<Object>(List.of("LOCK.GUARD", key, token(), Objects.requireNonNull(command, "command")));
+        for (Object argument : arguments) {
+            if (!(argument instanceof CharSequence || argument instanceof Number || argument instanceof byte[])) {
+                throw new IllegalArgumentException("guard takes strings, numbers and byte arrays, not " + argument);
+            }
+            words.add(argument instanceof byte[] ? argument : argument.toString());
+        }
+        for (int tries = 1; ; tries++) {
+            check();
+            Answer answer = requests.link.ask(key, words).join();
+            if (!answer.failed()) return answer.value();
+            String label = lease.claim.label() + ": ";
+            if (answer.is("STALE")) {
+                lease.onStale();
+                throw new LockLostException(label + "lost, so " + command + " did not run", answer.error());
+            }
+            if (tries == MAX_TRIES || !(answer.is("TRYAGAIN") || answer.is("CLUSTERDOWN"))) {
+                String outcome = answer.mayHaveRun() ? " got no reply, and may have run: " : " has failed: ";
+                throw new LockException(label + command + outcome + answer.text(), answer.error());
+            }
+            Loop.await(new CompletableFuture<>(), 100);
+        }
+    }
+
+    /**
+     * Waits for a nested lock. It has the owner of this lock, so the server finds deadlocks.
+     *
+     * @param key the name of the lock
+     * @return the nested lock, which needs a {@link #close} of its own
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Hold acquire(String key) throws InterruptedException {
+        return acquire(List.of(key), LockOptions.defaults());
+    }
+
+    /**
+     * Waits for a nested lock with options.
+     *
+     * @param keys 1 to 64 keys
+     * @param options the options of the nested lock
+     * @return the nested lock, which needs a {@link #close} of its own
+     * @throws InterruptedException if the thread is interrupted
+     * @throws DeadlockException if the holder of a key waits for an enclosing lock
+     * @throws NestedLockException if an enclosing lock leaves no room on a key
+     */
+    public Hold acquire(Collection<String> keys, LockOptions options) throws InterruptedException {
+        return acquire(requests, keys, options, this);
+    }
+
+    /**
+     * Requests a nested lock without blocking.
+     *
+     * @param keys 1 to 64 keys
+     * @param options the options of the nested lock
+     * @return a future like that of {@link Locks#acquireAsync(Collection, LockOptions)}
+     */
+    public CompletableFuture<Hold> acquireAsync(Collection<String> keys, LockOptions options) {
+        return acquireAsync(requests, keys, options, this);
+    }
+
+    /**
+     * Moves the end of a {@linkplain LockOptions#withAtMost fixed lease}. It never moves to an earlier time.
+     *
+     * @param atMost the time from now
+     * @return whether the lock is still held
+     */
+    public boolean extend(Duration atMost) {
+        return lease.prolong(LockOptions.millis("atMost", atMost, 0));
+    }
+
+    /**
+     * Releases the lock. This waits for at most half a second, and then goes on in the background. An interrupt does
+     * not end the call, and stays set. Further calls have the same result.
+     *
+     * @throws LockLostException if the lock was lost
+     */
+    @Override
+    public void close() {
+        release(-1);
+    }
+
+    /**
+     * Is like {@link #close}, but the server keeps the lock for some more time.
+     *
+     * @param time replaces the rest of {@link LockOptions#withAtLeast}; zero frees the lock now
+     */
+    public void closeAfter(Duration time) {
+        release(LockOptions.millis("time", time, 0));
+    }
+
+    /** {@return the result of {@link #close}, without blocking} */
+    public CompletableFuture<@Nullable Void> closeAsync() {
+        long patience = (long) patienceMs();
+        return lease.release(-1)
+                .copy()
+                .completeOnTimeout(null, patience, TimeUnit.MILLISECONDS)
+                .thenAcceptAsync(this::report, requests.link.loop.outside);
+    }
+
+    @Override
+    public String toString() {
+        return lease.claim.label() + " with token " + token();
+    }
+
+    private void release(double keepMs) {
+        double patience = patienceMs();
+        CompletableFuture<@Nullable LockException> freed = lease.release(keepMs);
+        Loop.await(freed, patience);
+        report(freed.getNow(null));
+    }
+
+    private double patienceMs() {
+        return lease.isReleased() ? 0 : Claim.RELEASE_MS;
+    }
+
+    private void report(@Nullable LockException error) {
+        lease.throwIfLost();
+        if (error != null) throw new LockException(String.valueOf(error.getMessage()), error.getCause());
+    }
+}

@@ -1,0 +1,316 @@
+package io.github.redislock;
+
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** Keeps a granted lock until it is released or lost. The methods that the holder calls work in any thread. */
+final class Lease implements Audience.Listener {
+    /** An extension that only checks the lock waits for this long, so that short work needs none. */
+    private static final int SHORT_HOLD_MS = 25;
+    /** The lease while the process shuts down. */
+    private static final int LAST_TTL_MS = 2000;
+
+    private static final String GONE = "the server no longer has it";
+
+    final Claim claim;
+    /** Completes outside the loop, because the user's callbacks hang on it. */
+    final CompletableFuture<LockLostException> lost = new CompletableFuture<>();
+
+    volatile long token;
+    /** The lease is not extended after this thread has ended. */
+    volatile @Nullable Thread thread;
+
+    private final Loop loop;
+    private final Loop.Timer timer;
+    private final AtomicReference<@Nullable LockLostException> loss = new AtomicReference<>();
+    private final AtomicBoolean isReleased = new AtomicBoolean();
+    private final CompletableFuture<@Nullable LockException> freed = new CompletableFuture<>();
+    private volatile double deadline;
+    /** The error of the latest extension, if it has failed or is unanswered. */
+    private volatile @Nullable Answer failure;
+    /** Whether the lease on the server reaches the cap, so that it needs no further extension. */
+    private volatile boolean isFinal;
+
+    private long ttl;
+    private double cap;
+    private double keepUntil;
+    private double nextExtension;
+    private boolean isExtending;
+    private boolean shortens;
+    private boolean isChanging;
+    private boolean isEnding;
+    /** The holder was told of a loss only because the Locks closes. The lock is kept, because the work may go on. */
+    private boolean isDismissed;
+    /** Completes when the next extension has its answer, or the lock is lost. */
+    private CompletableFuture<@Nullable Void> extended = new CompletableFuture<>();
+
+    private Runnable afterExtension = this::keepAlive;
+
+    Lease(Claim claim, long token, double asked) {
+        LockOptions options = claim.options;
+        this.claim = claim;
+        this.token = token;
+        this.loop = claim.link.loop;
+        this.timer = loop.new Timer(this::keepAlive);
+        this.ttl = options.ttlMs;
+        this.cap = asked + options.atMostMs;
+        this.keepUntil = options.atLeastMs > 0 ? Loop.now() + options.atLeastMs : 0;
+        this.deadline = Claim.validUntil(asked, options.firstLeaseMs());
+        this.isFinal = options.atMostMs <= ttl;
+        this.nextExtension = isFinal ? Loop.NEVER : asked + ttl / 3.0;
+    }
+
+    void start(boolean checksSoon) {
+        claim.link.audience.add(this);
+        if (checksSoon) nextExtension = Math.min(nextExtension, Loop.now() + SHORT_HOLD_MS);
+        timer.set(Math.min(nextExtension, deadline));
+    }
+
+    /** Compares the deadline, because a timer can be late. */
+    boolean isHeld() {
+        if (isReleased.get()) return false;
+        if (loss.get() == null && Loop.now() >= deadline) expire();
+        return loss.get() == null;
+    }
+
+    boolean isReleased() {
+        return isReleased.get();
+    }
+
+    double remainingMs() {
+        return isHeld() ? Math.max(0, deadline - Loop.now()) : 0;
+    }
+
+    /** Throws a new exception each time, because try-with-resources cannot add one to itself. */
+    void throwIfLost() {
+        LockLostException reason = loss.get();
+        if (reason != null) throw new LockLostException(String.valueOf(reason.getMessage()), reason.getCause());
+    }
+
+    /** Moves the cap. Waits for the server only if the lease would end before the next regular extension could help. */
+    boolean prolong(double atMostMs) {
+        double until = Loop.now() + atMostMs;
+        var done = new CompletableFuture<@Nullable Void>();
+        loop.run(() -> {
+            cap = Math.max(cap, until);
+            double wanted = Math.min(ttl, cap - Loop.now());
+            boolean isUrgent = isFinal && deadline - Loop.now() < wanted / 2;
+            if (isFinal) nextExtension = Math.min(nextExtension, deadline - wanted / 2);
+            if (isUrgent && Claim.validUntil(Loop.now(), (long) wanted) > deadline)
+                extended.thenRun(() -> done.complete(null));
+            else done.complete(null);
+            keepAlive();
+        });
+        Loop.await(done, remainingMs());
+        return isHeld();
+    }
+
+    /** Makes an exclusive hold share the lock. Until that has succeeded, the hold stays exclusive, which is safe. */
+    CompletableFuture<?> downgrade(LockOptions to) {
+        var done = new CompletableFuture<@Nullable Void>();
+        loop.run(() -> change(to.mode(), done));
+        return done;
+    }
+
+    /**
+     * Ends the hold. The future has the error that the holder must hear, apart from a loss.
+     *
+     * @param keepMs how long the lock stays, or a negative number for the rest of atLeast
+     */
+    CompletableFuture<@Nullable LockException> release(double keepMs) {
+        isHeld();
+        if (isReleased.compareAndSet(false, true)) {
+            double until = keepMs > 0 ? Loop.now() + keepMs : 0;
+            loop.run(() -> {
+                if (keepMs >= 0) keepUntil = until;
+                isEnding = true;
+                timer.set(Loop.NEVER);
+                // An earlier extension must not overtake the one that shortens the lease.
+                if (isExtending && Loop.now() < keepUntil) afterExtension = this::end;
+                else end();
+            });
+        }
+        return freed;
+    }
+
+    void onStale() {
+        loop.run(() -> {
+            if (!isChanging && !isEnding) onGone();
+        });
+    }
+
+    @Override
+    public String owner() {
+        return claim.owner.name;
+    }
+
+    @Override
+    public boolean isAt(String address, int slot) {
+        return claim.isAt(address, slot);
+    }
+
+    @Override
+    public void wake() {
+        nextExtension = 0;
+        keepAlive();
+    }
+
+    @Override
+    public void interrupt(String reason) {
+        if (isHeld()) isDismissed = lose(reason, null);
+    }
+
+    /** Other shutdown hooks can keep the work running, so a release would be too early. */
+    @Override
+    public CompletableFuture<?> endWithProcess() {
+        if (isEnding) return freed;
+        var done = new CompletableFuture<@Nullable Void>();
+        Runnable shorten = () -> {
+            ttl = Math.min(ttl, LAST_TTL_MS);
+            shortens = true;
+            extended.thenRun(() -> done.complete(null));
+            wake();
+        };
+        if (isExtending) extended.thenRun(() -> loop.run(shorten));
+        else shorten.run();
+        return done;
+    }
+
+    private boolean lose(String reason, @Nullable Throwable cause) {
+        var error = new LockLostException(claim.label() + ": lost, because " + reason, cause);
+        if (!loss.compareAndSet(null, error)) return false;
+        loop.outside.execute(() -> lost.complete(error));
+        // Callers often ask isHeldByCurrentThread before they unlock, and then never see the exception.
+        Loop.LOG.warn("{}", error.getMessage());
+        return true;
+    }
+
+    private void expire() {
+        Answer last = failure;
+        if (last != null) lose("its lease has expired after LOCK.EXTEND failed: " + last.text(), last.error());
+        else lose(isFinal ? "its fixed lease has ended" : "its lease has expired", null);
+    }
+
+    private void onGone() {
+        lose(GONE, null);
+        isDismissed = false;
+        keepAlive();
+    }
+
+    /** Does what is due, and sets the timer for the next step. */
+    private void keepAlive() {
+        if (isEnding || isReleased.get()) return;
+        double now = Loop.now();
+        Thread holder = thread;
+        if (holder != null && !holder.isAlive()) {
+            lose("its thread has ended", null);
+            isDismissed = false;
+        }
+        if (!isHeld() && !(isDismissed && now < deadline)) {
+            // A lost lock that nobody releases keeps no memory.
+            timer.set(Loop.NEVER);
+            claim.link.audience.remove(this);
+            extended.complete(null);
+            return;
+        }
+        if (!isExtending && now >= nextExtension) extend(now);
+        timer.set(isExtending ? deadline : Math.min(nextExtension, deadline));
+    }
+
+    private void extend(double asked) {
+        boolean reachesCap = cap - asked <= ttl;
+        double askedCap = cap;
+        long length = (long) Math.max(1, Math.min(ttl, Math.ceil(cap - asked)));
+        List<Object> words = claim.command(
+                "EXTEND", (long) Math.max(length, shortens ? Math.ceil(keepUntil - asked) : 0), "TOKEN", token);
+        if (shortens) {
+            words.add("EXACT");
+            deadline = Math.min(deadline, Claim.validUntil(asked, length));
+        }
+        long askedToken = token;
+        isExtending = true;
+        nextExtension = Loop.NEVER;
+        if (failure == null) failure = Answer.SILENCE;
+        claim.sendWithNotify(words, Master.Lane.EXTENSION, false, answer -> {
+            isExtending = false;
+            failure = answer.failed() ? answer : null;
+            double next = Loop.now() + Math.min(Claim.POLL_MS, ttl / 20.0);
+            if (answer.number() == 1) {
+                if (Loop.now() < deadline) deadline = Math.max(deadline, Claim.validUntil(asked, length));
+                isFinal = reachesCap;
+                next = reachesCap && cap == askedCap ? Loop.NEVER : asked + length / 3.0;
+            } else if (answer.failed() && !answer.is("WRONGTYPE")) {
+                if (!isEnding) claim.link.warn(claim.label(), answer);
+            } else if (!isChanging && askedToken == token && !isReleased.get()) {
+                onGone();
+            }
+            nextExtension = Math.min(nextExtension, next);
+            if (!answer.failed()) {
+                extended.complete(null);
+                extended = new CompletableFuture<>();
+            }
+            afterExtension.run();
+        });
+    }
+
+    /** While the outcome is unknown, the old token may be dead, so a refusal of that token is no loss. */
+    private void change(List<?> mode, CompletableFuture<@Nullable Void> done) {
+        if (!isHeld()) {
+            done.complete(null);
+            return;
+        }
+        isChanging = true;
+        List<Object> words = claim.command("CHANGE", token);
+        Collections.addAll(words, mode.toArray());
+        claim.send(words, Master.Lane.EXTENSION, answer -> {
+            if (answer.failed() && !answer.is("WRONGTYPE") && claim.link.isTemporary(answer)) {
+                loop.new Timer(() -> change(mode, done)).set(Loop.now() + Claim.POLL_MS);
+                return;
+            }
+            isChanging = false;
+            if (answer.number() > 0) token = answer.number();
+            else if (answer.is("STALE") || answer.is("WRONGTYPE")) wake();
+            else Loop.LOG.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", claim.label(), answer.text());
+            done.complete(null);
+        });
+    }
+
+    private void end() {
+        boolean keeps = Loop.now() < keepUntil;
+        boolean isLost = loss.get() != null && !(isDismissed && Loop.now() < deadline);
+        // The first lease covers atLeast, so the server may keep a lost lock. And RELEASE would end a cooldown.
+        if (isLost && (keeps || claim.options.cooldownMs > 0)) {
+            onEnd(null);
+            return;
+        }
+        claim.isInDoubt |= isChanging;
+        boolean wasInDoubt = claim.isInDoubt;
+        Supplier<List<Object>> farewell = () -> {
+            long rest = (long) Math.ceil(keepUntil - Loop.now());
+            if (rest > 0) return claim.command("EXTEND", rest, "EXACT", "TOKEN", token);
+            return wasInDoubt ? claim.cancellation() : claim.command("RELEASE", "TOKEN", token);
+        };
+        claim.isInDoubt = false;
+        claim.end(farewell, keeps ? Master.Lane.EXTENSION : Master.Lane.OTHER, answer -> {
+            // After a lost reply, 0 can mean that the first try has worked.
+            boolean isGone = answer.is("WRONGTYPE") || (!answer.failed() && answer.number() == 0);
+            if (isGone && !claim.isInDoubt && !(keeps && isChanging)) lose(GONE, null);
+            claim.isInDoubt |= wasInDoubt;
+            if (answer.number() == 1 && !keeps) claim.freeKeys();
+            if (answer.failed() && !isGone && !isLost)
+                Loop.LOG.warn("{}: stays until its lease expires: {}", claim.label(), answer.text());
+            // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
+            onEnd(keeps && answer.isRefusal() && !isGone ? answer.explain(claim.label()) : null);
+        });
+    }
+
+    private void onEnd(@Nullable LockException error) {
+        claim.link.audience.remove(this);
+        freed.complete(error);
+    }
+}

@@ -1,0 +1,146 @@
+package io.github.redislock;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.lettuce.core.cluster.SlotHash;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
+
+/** Leads the commands of one Locks to the master that has their keys. */
+final class Link {
+    static final String CLOSED = "this Locks is closed";
+    /** The first connection loads the classes of Lettuce and Netty, which takes seconds on a busy machine. */
+    static final int FIRST_CONNECTION_MS = 20_000;
+
+    private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
+    private static final int MAX_REDIRECTIONS = 5;
+    /** The same warning is not repeated for this long. */
+    private static final int QUIET_MS = 10_000;
+
+    /** Sends a command to one master. It is called again after a redirection. */
+    interface Sender {
+        void send(Master master, boolean asking, Consumer<Answer> then);
+    }
+
+    final Loop loop = new Loop();
+    final Audience audience = new Audience();
+    final Driver driver;
+    private final Map<String, Master> masters = new HashMap<>();
+    /** The slots of a cluster that were not where the user's client expects them. */
+    private final Map<Integer, String> moved = new HashMap<>();
+
+    private boolean hasReached;
+    private boolean isClosed;
+    private String warning = "";
+    private double warnedAt;
+
+    Link(Driver driver) {
+        this.driver = driver;
+    }
+
+    /** Returns the slot of a key, or -1 outside a cluster. */
+    int slotOf(String key) {
+        return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : -1;
+    }
+
+    /** Whether a repeated request may succeed. If the server has never answered, the address is probably wrong. */
+    boolean isTemporary(Answer answer) {
+        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed && !driver.isShutDown();
+    }
+
+    /** Sends a command from any thread. */
+    CompletableFuture<Answer> ask(String key, List<?> words) {
+        var answer = new CompletableFuture<Answer>();
+        loop.run(() -> call(
+                slotOf(key),
+                (master, asking, then) -> master.send(words, asking, Master.Lane.OTHER, then),
+                answer::complete));
+        return answer;
+    }
+
+    /** Sends a command, and follows the redirections of a cluster. */
+    void call(int slot, Sender sender, Consumer<Answer> then) {
+        if (slot < 0 || hasReached || isClosed) {
+            follow(slot, firstAddress(slot), 0, false, sender, then);
+            return;
+        }
+        loop.outside.execute(() -> {
+            try {
+                driver.nodes(); // loads the map of the cluster
+                loop.run(() -> {
+                    hasReached = true;
+                    call(slot, sender, then);
+                });
+            } catch (RuntimeException e) {
+                loop.run(() -> then.accept(Answer.of(e)));
+            }
+        });
+    }
+
+    /** Reports a failed extension. An outage hits all holds, so repetitions are left out. */
+    void warn(String label, Answer answer) {
+        if (answer.text().equals(warning) && Loop.now() < warnedAt + QUIET_MS) return;
+        warning = answer.text();
+        warnedAt = Loop.now();
+        Loop.LOG.warn("{}: LOCK.EXTEND failed, and is repeated: {}", label, warning);
+    }
+
+    void close() {
+        isClosed = true;
+        for (Master master : masters.values()) master.close();
+    }
+
+    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Answer> then) {
+        if (isClosed) {
+            loop.run(() -> then.accept(Answer.failure(CLOSED)));
+            return;
+        }
+        sender.send(masterAt(address), asking, answer -> {
+            hasReached |= !answer.failed() || answer.isRefusal();
+            Matcher redirection = answer.isRefusal() ? REDIRECTION.matcher(answer.text()) : null;
+            if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
+                if (slot >= 0 && hops > 0 && !asking && !answer.failed()) moved.put(slot, address);
+                then.accept(answer);
+            } else if (slot < 0) {
+                then.accept(new Answer(
+                        null,
+                        new io.lettuce.core.RedisCommandExecutionException(
+                                "ERR this server is part of a cluster: use Locks.of with a RedisClusterClient")));
+            } else {
+                String host = redirection.group(2);
+                String next = (host.isEmpty() ? address.substring(0, address.lastIndexOf(':')) : host) + ":"
+                        + redirection.group(3);
+                follow(slot, next, hops + 1, redirection.group(1).equals("ASK"), sender, then);
+            }
+        });
+    }
+
+    /** If the master of the slot has failed, another server knows who has taken over, and redirects the command. */
+    private String firstAddress(int slot) {
+        if (slot < 0 || isClosed) return "";
+        String owner = moved.containsKey(slot) ? moved.get(slot) : driver.ownerOf(slot);
+        if (owner != null && isSound(owner)) return owner;
+        List<String> nodes = driver.nodes();
+        List<String> sound = nodes.stream().filter(this::isSound).toList();
+        List<String> choice = sound.isEmpty() ? nodes : sound;
+        return choice.isEmpty() ? "" : choice.get(ThreadLocalRandom.current().nextInt(choice.size()));
+    }
+
+    private boolean isSound(String address) {
+        @Nullable Master master = masters.get(address);
+        return master == null || !master.isSuspect;
+    }
+
+    private Master masterAt(String address) {
+        Master.Dialer dialer = (connect, events) ->
+                new Line(loop, connect, hasReached ? Line.SILENCE_MS : FIRST_CONNECTION_MS, events);
+        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, audience, dialer));
+    }
+}

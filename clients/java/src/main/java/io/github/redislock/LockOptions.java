@@ -1,0 +1,158 @@
+package io.github.redislock;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+
+/**
+ * The options of a request for a lock. The object is immutable, so each method returns a new one.
+ *
+ * <pre>{@code
+ * LockOptions options = LockOptions.defaults().withTtl(Duration.ofSeconds(10)).withWait(Duration.ofSeconds(2));
+ * try (Hold hold = locks.acquire("seat:42", options)) {
+ *     hold.guard("SET", "seat:42:guest", "alice");
+ * }
+ * }</pre>
+ */
+public final class LockOptions {
+    /** The safety margin would leave next to nothing of a shorter lease. */
+    static final int MIN_TTL_MS = 10;
+
+    private static final int SHARED = 0;
+    private static final LockOptions DEFAULTS = new LockOptions(30_000, Loop.NEVER, 1, 0, Loop.NEVER, 0, programName());
+
+    final long ttlMs;
+    final double waitMs;
+    /** The number of holders, or SHARED. */
+    final int limit;
+
+    final long atLeastMs;
+    final double atMostMs;
+    final long cooldownMs;
+    final String name;
+
+    private LockOptions(
+            long ttlMs, double waitMs, int limit, long atLeastMs, double atMostMs, long cooldownMs, String name) {
+        this.ttlMs = ttlMs;
+        this.waitMs = waitMs;
+        this.limit = limit;
+        this.atLeastMs = atLeastMs;
+        this.atMostMs = atMostMs;
+        this.cooldownMs = cooldownMs;
+        this.name = name;
+    }
+
+    /** {@return an exclusive lock with a lease of 30 seconds, and a wait without a limit} */
+    public static LockOptions defaults() {
+        return DEFAULTS;
+    }
+
+    /**
+     * {@return these options with another lease} The package extends the lease. After a crash, the lock expires after
+     * this time.
+     *
+     * @param ttl at least 10 ms
+     */
+    public LockOptions withTtl(Duration ttl) {
+        return new LockOptions(millis("ttl", ttl, MIN_TTL_MS), waitMs, limit, atLeastMs, atMostMs, cooldownMs, name);
+    }
+
+    /**
+     * {@return these options with a limit on the wait}
+     *
+     * @param wait the longest wait; zero does not wait
+     */
+    public LockOptions withWait(Duration wait) {
+        return new LockOptions(ttlMs, millis("wait", wait, 0), limit, atLeastMs, atMostMs, cooldownMs, name);
+    }
+
+    /** {@return these options for a lock that up to 4,096 shared holders can have} This replaces a limit. */
+    public LockOptions withShared() {
+        return new LockOptions(ttlMs, waitMs, SHARED, atLeastMs, atMostMs, cooldownMs, name);
+    }
+
+    /**
+     * {@return these options for a lock with a limited number of holders} This replaces {@link #withShared}.
+     *
+     * @param limit from 1 to 1,024
+     */
+    public LockOptions withLimit(int limit) {
+        if (limit < 1 || limit > 1024) throw new IllegalArgumentException("limit must be from 1 to 1024, not " + limit);
+        return new LockOptions(ttlMs, waitMs, limit, atLeastMs, atMostMs, cooldownMs, name);
+    }
+
+    /**
+     * {@return these options for a lock that stays for some time, even if the work ends, fails or crashes earlier}
+     *
+     * @param atLeast the time from the grant, up to the server's {@code redislock.max-ttl-ms}
+     */
+    public LockOptions withAtLeast(Duration atLeast) {
+        return new LockOptions(ttlMs, waitMs, limit, millis("atLeast", atLeast, 0), atMostMs, cooldownMs, name);
+    }
+
+    /**
+     * {@return these options for a fixed lease} The package extends the ttl until this time is over, and the lock is
+     * then lost. So a crash still frees the lock after the ttl.
+     *
+     * @param atMost the time from the grant, at least 10 ms
+     */
+    public LockOptions withAtMost(Duration atMost) {
+        return new LockOptions(ttlMs, waitMs, limit, atLeastMs, millis("atMost", atMost, MIN_TTL_MS), cooldownMs, name);
+    }
+
+    /**
+     * {@return these options for a key that stays locked after its lease has expired}
+     *
+     * @param cooldown the further time
+     */
+    public LockOptions withCooldown(Duration cooldown) {
+        return new LockOptions(ttlMs, waitMs, limit, atLeastMs, atMostMs, millis("cooldown", cooldown, 0), name);
+    }
+
+    /**
+     * {@return these options with another name in the owner that LOCK.INFO shows}
+     *
+     * @param name replaces the name of the program's class or jar
+     */
+    public LockOptions withName(String name) {
+        return new LockOptions(
+                ttlMs, waitMs, limit, atLeastMs, atMostMs, cooldownMs, Objects.requireNonNull(name, "name"));
+    }
+
+    LockOptions withTimes(double waitMs, double atMostMs) {
+        return new LockOptions(ttlMs, waitMs, limit, atLeastMs, atMostMs, cooldownMs, name);
+    }
+
+    long firstLeaseMs() {
+        return Math.min(ttlMs, (long) atMostMs);
+    }
+
+    boolean isExclusive() {
+        return limit == 1;
+    }
+
+    /** Whether this mode allows a further holder beside this many. */
+    boolean allowsMoreThan(int holders) {
+        return limit == SHARED || limit > holders;
+    }
+
+    /** Returns the words of the mode in a command. */
+    List<?> mode() {
+        return isExclusive() ? List.of() : limit == SHARED ? List.of("SHARED") : List.of("LIMIT", limit);
+    }
+
+    /** Times of more than 30,000 years count as that time, so that {@code ChronoUnit.FOREVER} does not overflow. */
+    static long millis(String name, Duration time, long least) {
+        if (Objects.requireNonNull(time, name).compareTo(Duration.ofMillis(least)) < 0) {
+            throw new IllegalArgumentException(name + " must be at least " + least + " ms, not " + time);
+        }
+        return time.toSeconds() < 1_000_000_000_000L ? time.toMillis() : 1_000_000_000_000_000L;
+    }
+
+    private static String programName() {
+        String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0];
+        return program.endsWith(".jar")
+                ? program.replaceAll(".*[/\\\\]|\\.jar$", "")
+                : program.replaceAll(".*[./]", "");
+    }
+}

@@ -1,0 +1,207 @@
+package io.github.redislock;
+
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.cluster.RedisClusterClient;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The locks of one Redis deployment. Create one for each program, because all threads share its connections.
+ *
+ * <pre>{@code
+ * try (Locks locks = Locks.connect("redis://localhost:6379"); Hold hold = locks.acquire("seat:42")) {
+ *     hold.guard("SET", "seat:42:guest", "alice");
+ * }
+ * }</pre>
+ *
+ * <p>A new object opens its first connection at once, so that the first lock need not wait for it. If that fails, it
+ * logs a warning, and each request tries again.
+ */
+public final class Locks implements AutoCloseable {
+    private final Link link;
+    private final Requests requests;
+    private final Thread hook;
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+
+    @SuppressWarnings("ThreadLocalUsage") // Each Locks has its own holds.
+    private final ThreadLocal<@Nullable ThreadHolds> threads = new ThreadLocal<>();
+
+    private Locks(Driver driver) {
+        link = new Link(driver);
+        requests = new Requests(link);
+        Answer answer = link.ask("", List.of("PING")).join();
+        if (answer.failed()) Loop.LOG.warn("redis-lock has not reached its server: {}", answer.text());
+        hook = new Thread(null, this::shutDown, "redis-lock-shutdown", 0, false);
+        whileRunning(() -> Runtime.getRuntime().addShutdownHook(hook));
+    }
+
+    /**
+     * {@return the locks of one server, or of a master that sentinels know}
+     *
+     * @param uri an address in the syntax of Lettuce, such as {@code rediss://app:secret@host:6379/2} or {@code
+     *     redis-sentinel://host1,host2,host3#main}
+     */
+    public static Locks connect(String uri) {
+        RedisURI address = RedisURI.create(uri);
+        // Lettuce would wait for a minute for a frozen sentinel before it asks the next one.
+        for (RedisURI sentinel : address.getSentinels()) sentinel.setTimeout(Duration.ofSeconds(1));
+        return new Locks(new Driver(RedisClient.create(address), true));
+    }
+
+    /**
+     * {@return the locks of the server to which a client connects} The package opens its own connections with it.
+     *
+     * @param client a client that was created with the URI of a server or of sentinels
+     */
+    public static Locks of(RedisClient client) {
+        return new Locks(new Driver(Objects.requireNonNull(client, "client"), false));
+    }
+
+    /**
+     * {@return the locks of a cluster} The package opens its own connections with the settings of the client.
+     *
+     * @param client the client of the cluster
+     */
+    public static Locks of(RedisClusterClient client) {
+        return new Locks(new Driver(client));
+    }
+
+    /**
+     * Waits for an exclusive lock, without a limit.
+     *
+     * @param key the name of the lock
+     * @return the hold, which must be closed
+     * @throws InterruptedException if the thread is interrupted; the wait then leaves nothing on the server
+     */
+    public Hold acquire(String key) throws InterruptedException {
+        return acquire(key, LockOptions.defaults());
+    }
+
+    /**
+     * Waits for a lock with options.
+     *
+     * @param key the name of the lock
+     * @param options the options
+     * @return the hold, which must be closed
+     * @throws InterruptedException if the thread is interrupted
+     * @throws LockTakenException if the wait has ended, and others hold the lock
+     */
+    public Hold acquire(String key, LockOptions options) throws InterruptedException {
+        return acquire(List.of(Objects.requireNonNull(key, "key")), options);
+    }
+
+    /**
+     * Waits for the locks of several keys, and takes them in one step.
+     *
+     * @param keys 1 to 64 keys; in a cluster, they must be in one slot
+     * @param options the options
+     * @return the hold, which must be closed
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Hold acquire(Collection<String> keys, LockOptions options) throws InterruptedException {
+        return Hold.acquire(requests, keys, options, null);
+    }
+
+    /**
+     * Requests an exclusive lock without blocking.
+     *
+     * @param key the name of the lock
+     * @return a future like that of {@link #acquireAsync(Collection, LockOptions)}
+     */
+    public CompletableFuture<Hold> acquireAsync(String key) {
+        return acquireAsync(List.of(Objects.requireNonNull(key, "key")), LockOptions.defaults());
+    }
+
+    /**
+     * Requests a lock without blocking.
+     *
+     * @param keys 1 to 64 keys
+     * @param options the options
+     * @return the future hold. Its callbacks may block. If you cancel this future, or its {@code orTimeout} ends it,
+     *     the wait ends and leaves nothing on the server. A future that is derived from it has no such effect.
+     */
+    public CompletableFuture<Hold> acquireAsync(Collection<String> keys, LockOptions options) {
+        return Hold.acquireAsync(requests, keys, options, null);
+    }
+
+    /**
+     * {@return a reentrant lock that belongs to the thread that takes it} This call sends no request.
+     *
+     * @param key the name of the lock
+     */
+    public FencedLock lock(String key) {
+        return lock(key, LockOptions.defaults());
+    }
+
+    /**
+     * {@return a reentrant lock with options}
+     *
+     * @param key the name of the lock
+     * @param options the options; their wait limits the methods that have no time of their own
+     */
+    public FencedLock lock(String key, LockOptions options) {
+        return new FencedLock(requests, threads, key, options);
+    }
+
+    /**
+     * {@return a reentrant lock for one writer or many readers}
+     *
+     * @param key the name of the lock
+     */
+    public FencedReadWriteLock readWriteLock(String key) {
+        return readWriteLock(key, LockOptions.defaults());
+    }
+
+    /**
+     * {@return a reentrant lock for one writer or many readers, with options}
+     *
+     * @param key the name of the lock
+     * @param options the options of both locks, apart from their modes
+     */
+    public FencedReadWriteLock readWriteLock(String key, LockOptions options) {
+        return new FencedReadWriteLock(lock(key, options.withShared()), lock(key, options.withLimit(1)));
+    }
+
+    /**
+     * Lets waits and holds go on while the JVM shuts down. Call this if your framework first finishes its work, and
+     * then closes this object.
+     *
+     * @return this object
+     */
+    public Locks removeShutdownHook() {
+        whileRunning(() -> Runtime.getRuntime().removeShutdownHook(hook));
+        return this;
+    }
+
+    /**
+     * Ends all waits with an error, and tells all holders that their locks are lost. A lock that is not closed within
+     * half a second stays until its lease expires. The connections of the package close, but not your client.
+     */
+    @Override
+    public void close() {
+        if (!isClosed.compareAndSet(false, true)) return;
+        removeShutdownHook();
+        requests.dismiss(Link.CLOSED);
+        link.loop.run(link::close);
+        link.driver.close();
+    }
+
+    private void shutDown() {
+        requests.dismiss("the JVM shuts down");
+        requests.endWithProcess();
+    }
+
+    private static void whileRunning(Runnable changeOfHooks) {
+        try {
+            changeOfHooks.run();
+        } catch (IllegalStateException e) {
+            Loop.LOG.debug("the JVM already shuts down", e);
+        }
+    }
+}

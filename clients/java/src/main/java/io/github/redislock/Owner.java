@@ -1,0 +1,58 @@
+package io.github.redislock;
+
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.security.SecureRandom;
+import java.util.Collections;
+import java.util.HashSet;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
+import org.jspecify.annotations.Nullable;
+
+/** A unit of work: a lock and the locks that are nested in it. */
+final class Owner {
+    private static final String PROCESS =
+            cut(host()) + ":" + ProcessHandle.current().pid() + ":";
+    private static final AtomicLong NEXT = new AtomicLong(new SecureRandom().nextLong());
+
+    final String name;
+    /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
+    final Set<String> keys = new HashSet<>();
+
+    private Owner(String name) {
+        this.name = name;
+    }
+
+    /** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
+    static Owner reserve(List<String> keys, String name, @Nullable Owner enclosing) {
+        Owner owner = enclosing != null && Collections.disjoint(enclosing.keys, keys)
+                ? enclosing
+                : new Owner(uniqueName(name));
+        owner.keys.addAll(keys);
+        return owner;
+    }
+
+    static String uniqueName(String name) {
+        return PROCESS + cut(name) + ":" + HexFormat.of().toHexDigits(NEXT.incrementAndGet());
+    }
+
+    /** Notifications return the name as text, so it must survive UTF-8. */
+    private static String cut(String text) {
+        var start = new StringBuilder();
+        text.codePoints()
+                .limit(80)
+                .forEach(point -> start.appendCodePoint(Character.getType(point) == Character.SURROGATE ? '?' : point));
+        return start.toString();
+    }
+
+    private static String host() {
+        String name = System.getenv("HOSTNAME"); // saves a request to the name server
+        try {
+            return name != null ? name : InetAddress.getLocalHost().getHostName();
+        } catch (UnknownHostException e) {
+            return "unknown";
+        }
+    }
+}

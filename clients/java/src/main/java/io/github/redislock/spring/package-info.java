@@ -1,0 +1,7 @@
+/**
+ * The adapters for Spring.
+ */
+@NullMarked
+package io.github.redislock.spring;
+
+import org.jspecify.annotations.NullMarked;

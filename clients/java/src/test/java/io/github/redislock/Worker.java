@@ -1,0 +1,187 @@
+package io.github.redislock;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.cluster.RedisClusterClient;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.NullUnmarked;
+
+/** The worker of clients/conformance. */
+@NullUnmarked
+final class Worker {
+    private static final Map<Class<?>, String> KINDS = Map.of(
+            LockLostException.class, "lost",
+            LockTakenException.class, "taken",
+            QuarantineException.class, "quarantine",
+            DeadlockException.class, "deadlock",
+            NestedLockException.class, "nested",
+            InterruptedException.class, "cancelled");
+
+    private interface Action {
+        void run() throws InterruptedException;
+    }
+
+    private final Map<String, String> fields;
+    private final Locks locks;
+    private final BlockingQueue<List<String>> forWork = new LinkedBlockingQueue<>();
+    private volatile boolean staysOpen;
+
+    private Worker(Map<String, String> fields) {
+        this.fields = fields;
+        List<String> nodes = Arrays.stream(fields.get("ports").split(","))
+                .map(port -> "127.0.0.1:" + port)
+                .toList();
+        locks = switch (fields.get("setup")) {
+            case "single" -> Locks.connect("redis://" + nodes.get(0));
+            case "sentinel" -> Locks.connect("redis-sentinel://" + String.join(",", nodes) + "#main");
+            default ->
+                Locks.of(RedisClusterClient.create(nodes.stream()
+                        .map(node -> RedisURI.create("redis://" + node))
+                        .toList()));
+        };
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        var worker = new Worker(fieldsOf(List.of(arguments)));
+        System.out.println("ready positions=" + Gate.WIDTH);
+        var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+        for (String line = input.readLine(); line != null; line = input.readLine())
+            worker.obey(List.of(line.split(" ")));
+    }
+
+    private static Map<String, String> fieldsOf(List<String> words) {
+        var fields = new HashMap<String, String>();
+        for (String word : words) fields.put(word.split("=", 2)[0], word.split("=", 2)[1]);
+        return fields;
+    }
+
+    private static String outcome(Action action) {
+        try {
+            action.run();
+            return "ok";
+        } catch (InterruptedException | RuntimeException e) {
+            return KINDS.getOrDefault(e.getClass(), "error") + " " + e.getMessage();
+        }
+    }
+
+    private static Thread start(Runnable task) {
+        var thread = new Thread(task);
+        thread.setDaemon(true);
+        thread.start();
+        return thread;
+    }
+
+    private void obey(List<String> words) {
+        switch (words.get(0)) {
+            case "go" -> start(this::go);
+            case "crowd" -> start(() -> outcome(() -> crowd(fieldsOf(words.subList(1, words.size())))));
+            case "close" -> {
+                staysOpen = true;
+                locks.close();
+                System.out.println("closed");
+            }
+            default -> forWork.add(words);
+        }
+    }
+
+    private void go() {
+        System.out.println("result "
+                + outcome(() -> {
+                    try (Hold hold = locks.acquire(fields.get("key"), options())) {
+                        work(hold);
+                    }
+                }));
+        if (!staysOpen) System.exit(0);
+    }
+
+    private LockOptions options() {
+        LockOptions options = LockOptions.defaults();
+        if (fields.containsKey("ttl")) options = options.withTtl(time("ttl"));
+        if (fields.containsKey("wait")) options = options.withWait(time("wait"));
+        if (fields.containsKey("at_least")) options = options.withAtLeast(time("at_least"));
+        return fields.containsKey("shared") ? options.withShared() : options;
+    }
+
+    private Duration time(String name) {
+        return Duration.ofMillis(Long.parseLong(fields.get(name)));
+    }
+
+    private void work(Hold hold) throws InterruptedException {
+        hold.lost().thenRun(() -> forWork.add(List.of("lost")));
+        System.out.println("held " + hold.token());
+        while (true) {
+            List<String> words = forWork.take();
+            switch (hold.isHeld() ? words.get(0) : "lost") {
+                case "exit" -> System.exit(0);
+                case "lock" -> {
+                    LockOptions options =
+                            words.size() > 2 ? LockOptions.defaults().withShared() : LockOptions.defaults();
+                    System.out.println("inner "
+                            + outcome(() ->
+                                    hold.acquire(words.subList(1, 2), options).close()));
+                }
+                case "guard" ->
+                    System.out.println("guarded "
+                            + outcome(() -> hold.guard(
+                                    words.get(1), words.subList(2, words.size()).toArray())));
+                case "lost" -> {
+                    System.out.println("stopped");
+                    return;
+                }
+                default -> {
+                    return;
+                }
+            }
+        }
+    }
+
+    private void crowd(Map<String, String> crowd) throws InterruptedException {
+        var counts = new LinkedHashMap<String, AtomicInteger>();
+        for (String kind : List.of("ok", "taken", "lost", "cancelled", "error")) counts.put(kind, new AtomicInteger());
+        var callers = new ArrayList<Thread>();
+        for (int caller = 0; caller < Integer.parseInt(crowd.get("callers")); caller++) {
+            String key = crowd.get("key").replace("#", Integer.toString(caller));
+            callers.add(start(() -> {
+                for (int turn = 0; turn < Integer.parseInt(crowd.get("turns")); turn++) {
+                    String outcome = outcome(() -> turn(key, crowd));
+                    AtomicInteger count = counts.getOrDefault(outcome.split(" ", 2)[0], counts.get("error"));
+                    if (count.incrementAndGet() == 1 && count.equals(counts.get("error"))) System.err.println(outcome);
+                }
+            }));
+        }
+        for (Thread caller : callers) caller.join();
+        System.out.println(
+                "crowd " + counts.entrySet().stream().map(Object::toString).collect(Collectors.joining(" ")));
+    }
+
+    private void turn(String key, Map<String, String> crowd) throws InterruptedException {
+        var interruption = CompletableFuture.<Void>completedFuture(null);
+        if (crowd.containsKey("cancel")) {
+            long micros = ThreadLocalRandom.current().nextLong(1000 * Long.parseLong(crowd.get("cancel")));
+            var later = CompletableFuture.delayedExecutor(micros, TimeUnit.MICROSECONDS, Runnable::run);
+            interruption = CompletableFuture.runAsync(Thread.currentThread()::interrupt, later);
+        }
+        try (Hold hold = locks.acquire(key)) {
+            if (crowd.containsKey("log")) hold.guard("RPUSH", crowd.get("log"), hold.token());
+        } finally {
+            interruption.join();
+            Thread.interrupted();
+        }
+    }
+}
