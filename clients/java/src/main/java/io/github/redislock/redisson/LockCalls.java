@@ -1,0 +1,128 @@
+package io.github.redislock.redisson;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import io.github.redislock.DeadlockException;
+import io.github.redislock.FencedLock;
+import io.github.redislock.LockException;
+import io.github.redislock.LockLostException;
+import java.lang.reflect.Method;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import org.jspecify.annotations.Nullable;
+import org.redisson.api.RFuture;
+import org.redisson.client.RedisException;
+
+/** Answers the calls of RLock and RFencedLock, with the exceptions that Redisson throws. */
+record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
+    private static final class Done extends CompletableFuture<@Nullable Void> implements RFuture<@Nullable Void> {}
+
+    @Override
+    public @Nullable Object call(Method method, Object[] arguments) throws InterruptedException {
+        try {
+            return dispatch(method, arguments);
+        } catch (LockException e) {
+            throw new RedisException(e.getMessage(), e);
+        }
+    }
+
+    /** A proxy ignores the result of a void method. */
+    private @Nullable Object dispatch(Method method, Object[] arguments) throws InterruptedException {
+        return switch (method.getName()) {
+            case "lock", "lockAndGetToken" -> {
+                lock.lock(millis(arguments, 0), MILLISECONDS);
+                yield lock.hold().token();
+            }
+            case "lockInterruptibly" -> {
+                lock.lockInterruptibly(millis(arguments, 0), MILLISECONDS);
+                yield null;
+            }
+            case "tryLock" -> tryLock(arguments);
+            case "tryLockAndGetToken" -> tryLockAndGetToken(arguments);
+            case "unlock" -> {
+                unlock();
+                yield null;
+            }
+            case "unlockAsync" -> {
+                requireThisThread(method, arguments);
+                yield unlockAsync();
+            }
+            case "isHeldByCurrentThread", "isHeldByThread" -> {
+                requireThisThread(method, arguments);
+                yield lock.isHeldByCurrentThread();
+            }
+            case "getName" -> name;
+            case "getToken" -> lock.hold().token();
+            case "getHoldCount" -> lock.getHoldCount();
+            case "isLocked" -> lock.isLocked();
+            // The write lock must not free the readers, nor the read lock the writer.
+            case "forceUnlock" -> lock.isLocked() && lock.forceUnlock();
+            case "newCondition" -> lock.newCondition();
+            case "remainTimeToLive", "remainTimeToLiveAsync" ->
+                throw Proxies.unsupported(method, "Hold.remaining or LOCK.INFO");
+            case "addListener", "addListenerAsync", "removeListener", "removeListenerAsync" ->
+                throw Proxies.unsupported(method, "Hold.lost");
+            default -> throw Proxies.unsupported(method, "the blocking method or Locks.acquireAsync");
+        };
+    }
+
+    private boolean tryLock(Object[] arguments) throws InterruptedException {
+        try {
+            return arguments.length == 0
+                    ? lock.tryLock()
+                    : lock.tryLock(millis(arguments, 0), millis(arguments, 1), MILLISECONDS);
+        } catch (DeadlockException e) {
+            return false; // The wait would have ended in this way.
+        }
+    }
+
+    private @Nullable Long tryLockAndGetToken(Object[] arguments) {
+        try {
+            return tryLock(arguments) ? lock.hold().token() : null;
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw new RedisException(lock + ": interrupted", e);
+        }
+    }
+
+    private void unlock() {
+        try {
+            lock.unlock();
+        } catch (LockLostException e) {
+            var error = new IllegalMonitorStateException(e.getMessage());
+            error.initCause(e);
+            throw error;
+        }
+    }
+
+    /** Only the thread itself can leave its lock. That holds it up for at most half a second. */
+    private Done unlockAsync() {
+        var done = new Done();
+        try {
+            unlock();
+            done.complete(null);
+        } catch (IllegalMonitorStateException e) {
+            done.completeExceptionally(e);
+        }
+        return done;
+    }
+
+    @SuppressWarnings("deprecation") // JDK 17 has only getId.
+    private static void requireThisThread(Method method, Object[] arguments) {
+        if (arguments.length > 0
+                && (long) arguments[0] != Thread.currentThread().getId()) {
+            throw Proxies.unsupported(method, "the id of the calling thread, or a Hold, which belongs to no thread");
+        }
+    }
+
+    /** Returns one of the times in front of the unit, or 0 if it is missing. A time below zero can have no unit. */
+    private static long millis(Object[] arguments, int index) {
+        long time = index < arguments.length - 1 ? (long) arguments[index] : 0;
+        return time > 0 ? Math.max(1, ((TimeUnit) arguments[arguments.length - 1]).toMillis(time)) : 0;
+    }
+
+    @Override
+    public String toString() {
+        return lock.toString();
+    }
+}

@@ -1,0 +1,136 @@
+package io.github.redislock.shedlock;
+
+import io.github.redislock.Hold;
+import io.github.redislock.LockException;
+import io.github.redislock.LockLostException;
+import io.github.redislock.LockOptions;
+import io.github.redislock.LockTakenException;
+import io.github.redislock.Locks;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Objects;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+
+/**
+ * Gives ShedLock its locks. A short lease is extended until {@code lockAtMostFor} is over. So a crash frees the lock
+ * after the ttl, or after {@code lockAtLeastFor} if that ends later.
+ *
+ * <pre>{@code
+ * LockProvider provider = new FencedLockProvider(locks); // in a method with @Bean
+ * }</pre>
+ *
+ * <p>The keys are those of ShedLock's Redis providers, so programs with either provider exclude each other.
+ */
+public final class FencedLockProvider implements ExtensibleLockProvider {
+    private static final Duration SHORTEST_LEASE = Duration.ofMillis(10);
+    /** Replaces a lockAtMostFor that is shorter than the round trip. */
+    private static final Duration SLOW_LEASE = Duration.ofSeconds(1);
+
+    private final Locks locks;
+    private final String prefix;
+    private final LockOptions options;
+
+    /**
+     * Makes a provider with the keys {@code job-lock:default:NAME}.
+     *
+     * @param locks the locks, which the provider does not close
+     */
+    public FencedLockProvider(Locks locks) {
+        this(locks, "default");
+    }
+
+    /**
+     * Makes a provider with the keys {@code job-lock:ENVIRONMENT:NAME}.
+     *
+     * @param locks the locks, which the provider does not close
+     * @param environment separates programs that share a server
+     */
+    public FencedLockProvider(Locks locks, String environment) {
+        this(locks, environment, "job-lock", LockOptions.defaults());
+    }
+
+    /**
+     * Makes a provider with the keys {@code KEYPREFIX:ENVIRONMENT:NAME}, and with options.
+     *
+     * @param locks the locks, which the provider does not close
+     * @param environment separates programs that share a server
+     * @param keyPrefix the start of each key
+     * @param options such as the ttl; ShedLock decides the wait, atLeast and atMost
+     */
+    public FencedLockProvider(Locks locks, String environment, String keyPrefix, LockOptions options) {
+        this.locks = Objects.requireNonNull(locks, "locks");
+        this.prefix = Objects.requireNonNull(keyPrefix, "keyPrefix") + ":"
+                + Objects.requireNonNull(environment, "environment") + ":";
+        this.options = options.withWait(Duration.ZERO);
+    }
+
+    /**
+     * {@return the lock, or nothing if somebody else has it}
+     *
+     * @throws net.javacrumbs.shedlock.support.LockException if it is unknown whether somebody else runs the job
+     */
+    @Override
+    public Optional<SimpleLock> lock(LockConfiguration job) {
+        try {
+            try {
+                return Optional.of(acquire(job, SHORTEST_LEASE));
+            } catch (LockLostException late) {
+                return Optional.of(acquire(job, SLOW_LEASE));
+            }
+        } catch (LockTakenException e) {
+            return Optional.empty();
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw failure(e);
+        } catch (LockException e) {
+            throw failure(e);
+        }
+    }
+
+    private SimpleLock acquire(LockConfiguration job, Duration shortestLease) throws InterruptedException {
+        LockOptions timed = options.withAtMost(until(job.getLockAtMostUntil(), shortestLease))
+                .withAtLeast(until(job.getLockAtLeastUntil(), Duration.ZERO));
+        return new JobLock(job, locks.acquire(prefix + job.getName(), timed));
+    }
+
+    private static Duration until(Instant end, Duration least) {
+        Duration rest = Duration.between(ClockProvider.now(), end);
+        return rest.compareTo(least) < 0 ? least : rest;
+    }
+
+    private static RuntimeException failure(Exception cause) {
+        return new net.javacrumbs.shedlock.support.LockException(cause);
+    }
+
+    private static final class JobLock extends AbstractSimpleLock {
+        private final Hold hold;
+
+        JobLock(LockConfiguration job, Hold hold) {
+            super(job);
+            this.hold = hold;
+        }
+
+        @Override
+        protected void doUnlock() {
+            try {
+                hold.closeAfter(until(lockConfiguration.getLockAtLeastUntil(), Duration.ZERO));
+            } catch (LockLostException e) {
+                // The loss is in the log. ShedLock unlocks in a finally block, where it would hide the job's result.
+            } catch (LockException e) {
+                throw failure(e);
+            }
+        }
+
+        @Override
+        protected Optional<SimpleLock> doExtend(LockConfiguration next) {
+            boolean isHeld = ClockProvider.now().isBefore(lockConfiguration.getLockAtMostUntil())
+                    && hold.extend(next.getLockAtMostFor());
+            return isHeld ? Optional.of(new JobLock(next, hold)) : Optional.empty();
+        }
+    }
+}

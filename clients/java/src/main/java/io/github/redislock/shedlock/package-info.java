@@ -1,0 +1,7 @@
+/**
+ * The adapter for ShedLock.
+ */
+@NullMarked
+package io.github.redislock.shedlock;
+
+import org.jspecify.annotations.NullMarked;

@@ -1,0 +1,269 @@
+package io.github.redislock.redisson;
+
+import static io.github.redislock.Server.eventually;
+import static java.util.concurrent.CompletableFuture.supplyAsync;
+import static java.util.concurrent.TimeUnit.HOURS;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.DeadlockException;
+import io.github.redislock.LockLostException;
+import io.github.redislock.Locks;
+import io.github.redislock.Server;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+import org.redisson.Redisson;
+import org.redisson.api.RFencedLock;
+import org.redisson.api.RLock;
+import org.redisson.api.RReadWriteLock;
+import org.redisson.api.RedissonClient;
+import org.redisson.api.options.CommonOptions;
+import org.redisson.client.RedisException;
+import org.redisson.client.codec.StringCodec;
+import org.redisson.config.Config;
+import org.redisson.config.NameMapper;
+
+@Timeout(120)
+@SuppressWarnings("LockNotBeforeTry") // Each test has its own server.
+class RedissonLocksTest {
+    private static final NameMapper SHOP = new NameMapper() {
+        @Override
+        public String map(String name) {
+            return "shop:" + name;
+        }
+
+        @Override
+        public String unmap(String key) {
+            return key.substring("shop:".length());
+        }
+    };
+
+    @AutoClose
+    private final Server server = new Server();
+
+    @AutoClose("shutdown")
+    private final RedissonClient redisson = wrap(config -> config.setLockWatchdogTimeout(20_000));
+
+    @AutoClose("shutdownNow")
+    private final ExecutorService other = Executors.newSingleThreadExecutor();
+
+    private final RFencedLock lock = redisson.getFencedLock("k");
+
+    @Test
+    void allKindsOfLocksOnAKeyAreOneReentrantLock() throws Exception {
+        CommonOptions options = CommonOptions.name("k");
+        List<RLock> all = List.of(
+                redisson.getLock("k"),
+                redisson.getLock(options),
+                redisson.getFairLock("k"),
+                redisson.getFairLock(options),
+                redisson.getSpinLock("k"),
+                redisson.getFencedLock(options),
+                redisson.getReadWriteLock(options).writeLock());
+        for (RLock each : all) {
+            assertTrue(each.tryLock());
+            assertEquals("k", each.getName());
+            assertEquals(lock, each);
+        }
+        assertEquals(all.size(), lock.getHoldCount());
+        assertEquals(server.holder("k", "token"), lock.getToken());
+        assertTrue(lock.isHeldByThread(Thread.currentThread().getId()));
+        assertTrue(
+                elsewhere(() -> lock.isLocked() && !lock.isHeldByCurrentThread() && !lock.tryLock(10, MILLISECONDS)));
+        assertNull(other.submit(() -> lock.tryLockAndGetToken()).get());
+        other.submit(() -> assertThrows(IllegalMonitorStateException.class, lock::unlock))
+                .get();
+        all.forEach(RLock::unlock);
+        expectFree();
+    }
+
+    @Test
+    void eachMethodPassesItsLease() throws Throwable {
+        expectLease(20, lock::lock);
+        expectLease(20, () -> lock.lock(-1, null));
+        expectLease(20, lock::lockInterruptibly);
+        expectLease(20, lock::lockAndGetToken);
+        expectLease(20, () -> lock.tryLock(10, SECONDS));
+        expectLease(20, () -> lock.tryLockAndGetToken(10, SECONDS));
+        expectLease(20, () -> lock.tryLock(0, 1000, HOURS));
+        expectLease(10, () -> lock.lock(10, SECONDS));
+        expectLease(10, () -> lock.lockInterruptibly(10, SECONDS));
+        expectLease(10, () -> lock.lockAndGetToken(10, SECONDS));
+        expectLease(10, () -> lock.tryLock(20, 10, SECONDS));
+        expectLease(10, () -> lock.tryLockAndGetToken(20, 10, SECONDS));
+    }
+
+    @Test
+    void unlockAfterALossThrowsWhatRedissonThrows() {
+        lock.lock();
+        server.redis().del("k");
+        eventually("the holder hears of it", () -> !lock.isHeldByCurrentThread());
+        assertInstanceOf(
+                LockLostException.class,
+                assertThrows(IllegalMonitorStateException.class, lock::unlock).getCause());
+    }
+
+    @Test
+    void unlockAsyncWorksAsLock4jCallsIt() throws Exception {
+        assertTrue(lock.tryLock(3000, 30_000, MILLISECONDS));
+        lock.unlockAsync().get();
+        expectFree();
+        Future<Void> second = lock.unlockAsync();
+        assertInstanceOf(
+                IllegalMonitorStateException.class,
+                assertThrows(ExecutionException.class, second::get).getCause());
+    }
+
+    @Test
+    void readersShareAndEachSideForcesOnlyItself() throws Exception {
+        RReadWriteLock both = redisson.getReadWriteLock("k");
+        both.readLock().lock();
+        assertTrue(
+                elsewhere(() -> !both.writeLock().tryLock() && both.readLock().tryLock()));
+        assertFalse(both.writeLock().forceUnlock());
+        assertEquals(2L, server.info("k", "holders"));
+        assertTrue(both.readLock().forceUnlock());
+        expectFree();
+    }
+
+    @Test
+    void aDeadlockEndsAWaitAtOnce() throws Exception {
+        RLock second = redisson.getLock("second");
+        lock.lock();
+        Future<Boolean> rival = other.submit(() -> second.tryLock() && lock.tryLock(1, HOURS));
+        server.expectWaiters("k", 1);
+        assertFalse(second.tryLock(1, HOURS));
+        assertInstanceOf(
+                DeadlockException.class,
+                assertThrows(RedisException.class, second::lock).getCause());
+        lock.unlock();
+        assertTrue(rival.get());
+    }
+
+    @Test
+    @SuppressWarnings("deprecation")
+    void whatIsNotSupportedNamesTheAlternative() {
+        refused("Locks.acquire", () -> redisson.getMultiLock(lock));
+        refused("Locks.acquire", () -> redisson.getMultiLock("group", List.<Object>of("k")));
+        refused("Locks.acquire", () -> redisson.getRedLock(lock));
+        refused("Locks.acquire", () -> redisson.getNonReentrantLock("k"));
+        refused("Locks.acquire", () -> redisson.getNonReentrantFairLock("k"));
+        refused("Locks.acquireAsync", () -> redisson.reactive().getLock("k"));
+        refused("Locks.acquireAsync", () -> redisson.rxJava().getReadWriteLock("k"));
+        refused("Locks.acquireAsync", lock::lockAsync);
+        refused("Hold", () -> lock.unlockAsync(-1));
+        refused("Hold.lost", () -> lock.removeListener(1));
+        assertEquals(0, server.redis().dbsize());
+    }
+
+    @Test
+    void allOtherCallsGoToRedisson() {
+        redisson.getBucket("guest", StringCodec.INSTANCE).set("alice");
+        assertEquals(
+                "alice",
+                redisson.reactive()
+                        .getBucket("guest", StringCodec.INSTANCE)
+                        .get()
+                        .block());
+        assertEquals("alice", server.redis().get("guest"));
+        RedissonClient original = assertInstanceOf(Redisson.class, RedissonLocks.unwrap(redisson));
+        assertSame(original, RedissonLocks.unwrap(original));
+    }
+
+    @Test
+    void locksOfRedissonAndOursExcludeEachOther() throws InterruptedException {
+        RedissonClient original = RedissonLocks.unwrap(redisson);
+        RReadWriteLock both = original.getReadWriteLock("k");
+        for (RLock old : List.of(
+                original.getLock("k"),
+                original.getFairLock("k"),
+                original.getFencedLock("k"),
+                both.readLock(),
+                both.writeLock())) {
+            assertTrue(old.tryLock(30, SECONDS));
+            assertFalse(lock.tryLock(10, MILLISECONDS));
+            old.unlock();
+            lock.lock();
+            assertTrue(assertThrows(RedisException.class, old::lock).toString().contains("WRONGTYPE"));
+            lock.unlock();
+            eventually("the lock is free", () -> server.redis().exists("k") == 0);
+        }
+    }
+
+    @Test
+    @SuppressWarnings("deprecation")
+    void keysFollowTheNameMapper() {
+        List<Consumer<Config>> places = List.of(
+                config -> config.setNameMapper(SHOP),
+                config -> config.useSingleServer().setNameMapper(SHOP));
+        for (Consumer<Config> place : places) {
+            RedissonClient mapped = wrap(place);
+            try {
+                mapped.getLock("k").lock();
+                assertEquals(List.of("shop:k"), server.redis().keys("*"));
+                assertEquals("k", mapped.getLock("k").getName());
+                mapped.getLock("k").unlock();
+                expectFree();
+            } finally {
+                mapped.shutdown();
+            }
+        }
+    }
+
+    @Test
+    void shutdownEndsWaitsAndClosesBothClients() {
+        server.call("LOCK.ACQUIRE", "k", "rival", 600_000);
+        var waiter = supplyAsync(() -> assertThrows(RedisException.class, lock::lock), other);
+        server.expectWaiters("k", 1);
+        redisson.shutdown();
+        waiter.join();
+        assertTrue(redisson.isShutdown());
+        eventually(
+                "only the test is connected",
+                () -> server.redis().clientList().lines().count() == 1);
+    }
+
+    private RedissonClient wrap(Consumer<Config> change) {
+        var config = new Config().setThreads(1).setNettyThreads(2);
+        config.useSingleServer().setAddress(server.uri()).setConnectionMinimumIdleSize(1);
+        change.accept(config);
+        return RedissonLocks.wrap(Redisson.create(config), Locks.connect(server.uri()));
+    }
+
+    private boolean elsewhere(Callable<Boolean> work) throws Exception {
+        return other.submit(work).get();
+    }
+
+    private void expectLease(long seconds, Executable enter) throws Throwable {
+        enter.execute();
+        long restMs = (Long) server.holder("k", "ttl-ms");
+        assertTrue(restMs <= seconds * 1000 && restMs > (seconds - 10) * 1000, restMs + " ms");
+        lock.unlock();
+        expectFree();
+    }
+
+    private void expectFree() {
+        eventually("no lock is held", () -> server.redis().dbsize() == 0);
+    }
+
+    private static void refused(String alternative, Executable call) {
+        String text = assertThrows(UnsupportedOperationException.class, call).toString();
+        assertTrue(text.contains(alternative), text);
+    }
+}

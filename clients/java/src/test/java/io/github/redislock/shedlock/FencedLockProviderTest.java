@@ -1,0 +1,178 @@
+package io.github.redislock.shedlock;
+
+import static io.github.redislock.Server.eventually;
+import static java.time.Duration.ZERO;
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofSeconds;
+import static java.util.Objects.requireNonNull;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.LockOptions;
+import io.github.redislock.Locks;
+import io.github.redislock.Server;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.provider.redis.spring.RedisLockProvider;
+import net.javacrumbs.shedlock.support.LockException;
+import net.javacrumbs.shedlock.test.support.AbstractExtensibleLockProviderIntegrationTest;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+
+/** Inherits ShedLock's published suite. */
+@Timeout(120)
+class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTest {
+    @AutoClose
+    private static final Server SERVER = new Server();
+
+    @AutoClose
+    private static final Locks LOCKS = Locks.connect(SERVER.uri());
+
+    private final ExtensibleLockProvider provider = new FencedLockProvider(LOCKS);
+    private final String key = "job-lock:default:" + LOCK_NAME1;
+
+    /** The program that crashes. */
+    static final class Crash {
+        public static void main(String[] arguments) throws InterruptedException {
+            LockOptions options = LockOptions.defaults().withTtl(ofSeconds(2));
+            var provider = new FencedLockProvider(Locks.connect(arguments[0]), "default", "job-lock", options);
+            if (provider.lock(new LockConfiguration(Instant.now(), arguments[1], ofHours(12), ZERO))
+                    .isPresent()) Thread.sleep(60_000);
+        }
+
+        private Crash() {}
+    }
+
+    @Override
+    protected ExtensibleLockProvider getLockProvider() {
+        return provider;
+    }
+
+    /** The suite has leases of 2 ms, which count as longer. A lock that was not released has 8 s or more left. */
+    @Override
+    protected void assertUnlocked(String name) {
+        eventually("the lock is free", () -> {
+            long restMs = restMs();
+            assertTrue(restMs <= 1000, restMs + " ms are left");
+            return restMs == 0;
+        });
+    }
+
+    @Override
+    protected void assertLocked(String name) {
+        assertEquals(1L, SERVER.info(key, "holders"));
+    }
+
+    @Test
+    void anInterruptedThreadUnlocks() {
+        SimpleLock lock = lock(provider, ofHours(1), ZERO);
+        Thread.currentThread().interrupt();
+        lock.unlock();
+        assertTrue(Thread.interrupted());
+        assertUnlocked(LOCK_NAME1);
+    }
+
+    @Test
+    void aLateUnlockLeavesTheLockOfAnother() {
+        SimpleLock late = lock(provider, Duration.ofMillis(50), ZERO);
+        assertUnlocked(LOCK_NAME1);
+        SimpleLock next = lock(provider, ofHours(1), ZERO);
+        late.unlock();
+        assertLocked(LOCK_NAME1);
+        next.unlock();
+    }
+
+    @Test
+    void aCrashFreesALockOfTwelveHoursAfterTheTtl() throws IOException {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        var command =
+                new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", Crash.class.getName(), SERVER.uri(), LOCK_NAME1);
+        command.environment().put("CLASSPATH", System.getProperty("java.class.path"));
+        Process job = command.redirectErrorStream(true)
+                .redirectOutput(ProcessBuilder.Redirect.DISCARD)
+                .start();
+        try {
+            eventually("the job has its lock", () -> restMs() > 0);
+        } finally {
+            job.destroyForcibly();
+        }
+        assertTrue(restMs() <= 2000);
+        eventually("the lock is free", () -> restMs() == 0);
+        lock(provider, ofHours(12), ZERO).unlock();
+    }
+
+    @Test
+    void lockAtLeastForIsOnTheServerFromTheStart() {
+        SimpleLock lock = lock(provider, ofHours(100), ofHours(1));
+        assertTrue(restMs() > 3_000_000 && restMs() <= 3_600_000);
+        lock.unlock();
+        assertTrue(restMs() > 3_000_000);
+    }
+
+    @Test
+    void aRefusalIsAnErrorAndNoSkippedJob() {
+        assertThrows(LockException.class, () -> lock(provider, ofHours(100), ofHours(100)));
+        assertEquals(0, restMs());
+    }
+
+    @Test
+    void aSlowServerGrantsAShortLock() {
+        // Each command waits for the one before it, which keeps the server busy for longer than the lease.
+        String busy =
+                "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end local s = now() while now() < s + 30000 do end";
+        var done = new AtomicBoolean();
+        var load = CompletableFuture.runAsync(() -> {
+            for (int i = 0; i < 1000 && !done.get(); i++) SERVER.call("EVAL", busy, 0);
+        });
+        try {
+            eventually("the server is busy", () -> SERVER.calls("eval") > 0);
+            lock(provider, Duration.ofMillis(2), ZERO).unlock();
+        } finally {
+            done.set(true);
+            load.join();
+        }
+    }
+
+    @Test
+    void theOldProviderAndOursExcludeEachOther() {
+        var factory = new LettuceConnectionFactory("127.0.0.1", SERVER.port);
+        factory.start();
+        try {
+            exclude(new RedisLockProvider(factory), provider);
+            exclude(new RedisLockProvider(factory, "shop"), new FencedLockProvider(LOCKS, "shop"));
+            exclude(
+                    new FencedLockProvider(LOCKS, "shop", "jobs", LockOptions.defaults()),
+                    new RedisLockProvider(factory, "shop", "jobs"));
+        } finally {
+            factory.destroy();
+        }
+    }
+
+    private void exclude(LockProvider first, LockProvider second) {
+        SimpleLock lock = lock(first, ofHours(1), ZERO);
+        assertTrue(second.lock(lockConfig(LOCK_NAME1)).isEmpty());
+        lock.unlock();
+    }
+
+    private SimpleLock lock(LockProvider from, Duration atMost, Duration atLeast) {
+        return from.lock(lockConfig(LOCK_NAME1, atMost, atLeast)).orElseThrow();
+    }
+
+    private long restMs() {
+        var holders = (List<?>) SERVER.info(key, "held-by");
+        return holders.isEmpty() ? 0 : Math.max(1, (Long) requireNonNull(((Map<?, ?>) holders.get(0)).get("ttl-ms")));
+    }
+}

@@ -1,0 +1,128 @@
+package io.github.redislock.spring;
+
+import static io.github.redislock.Server.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.redislock.Hold;
+import io.github.redislock.LockException;
+import io.github.redislock.Locks;
+import io.github.redislock.Server;
+import io.lettuce.core.resource.ClientResources;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.data.redis.connection.RedisClusterConfiguration;
+import org.springframework.data.redis.connection.RedisConfiguration;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.RedisStaticMasterReplicaConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.data.redis.core.StringRedisTemplate;
+
+/** The test of examples/java-spring has a factory with Sentinel. */
+@Timeout(120)
+class SpringLocksTest {
+    private static final String HOST = "127.0.0.1";
+
+    private final List<LettuceConnectionFactory> factories = new ArrayList<>();
+
+    @AfterEach
+    void stop() {
+        factories.forEach(LettuceConnectionFactory::destroy);
+    }
+
+    @Test
+    void locksUseTheUserAndTheDatabaseOfTheFactory() throws InterruptedException {
+        try (var server = new Server("user app on >secret ~* &* +@all")) {
+            var settings = new RedisStandaloneConfiguration(HOST, server.port);
+            settings.setDatabase(3);
+            settings.setUsername("app");
+            settings.setPassword("secret");
+            server.call("ACL", "SETUSER", "default", "-@all", "+exists", "+select");
+            write(start(settings));
+            server.redis().select(3);
+            assertEquals(1, server.redis().exists("{k}guest"));
+        }
+    }
+
+    @Test
+    void aClusterFactoryWorks() throws InterruptedException, IOException {
+        try (var server =
+                new Server("cluster-enabled yes", "cluster-port " + Server.freePort(), "cluster-announce-ip " + HOST)) {
+            server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+            eventually("the cluster is up", () -> server.redis().clusterInfo().contains("cluster_state:ok"));
+            write(start(new RedisClusterConfiguration(List.of(HOST + ":" + server.port))));
+        }
+    }
+
+    /** Spring stops and starts the contexts of a test suite in this way. Spring Boot supplies the resources. */
+    @Test
+    void locksOutliveARestartOfAFactoryThatSharesItsResources() throws InterruptedException {
+        ClientResources resources = ClientResources.create();
+        try (var server = new Server()) {
+            var factory = new LettuceConnectionFactory(
+                    new RedisStandaloneConfiguration(HOST, server.port),
+                    LettuceClientConfiguration.builder()
+                            .clientResources(resources)
+                            .build());
+            factory.start();
+            try (Locks locks = SpringLocks.of(factory)) {
+                locks.acquire("k").close();
+                factory.stop();
+                factory.start();
+                try (Hold hold = locks.acquire("k")) {
+                    assertEquals(hold.token(), server.holder("k", "token"));
+                }
+            } finally {
+                factory.destroy();
+            }
+        } finally {
+            resources.shutdown();
+        }
+    }
+
+    @Test
+    void aStaticListOfServersIsRefused() {
+        try (var server = new Server()) {
+            LettuceConnectionFactory factory = start(new RedisStaticMasterReplicaConfiguration(HOST, server.port));
+            String text = assertThrows(IllegalArgumentException.class, () -> SpringLocks.of(factory))
+                    .toString();
+            assertTrue(text.contains("Locks.connect"), text);
+        }
+    }
+
+    @Test
+    void aWrongPasswordFailsTheFirstLockAndNotTheStart() {
+        try (var server = new Server("user app on >secret ~* &* +@all")) {
+            var settings = new RedisStandaloneConfiguration(HOST, server.port);
+            settings.setUsername("app");
+            settings.setPassword("wrong");
+            try (Locks locks = SpringLocks.of(start(settings))) {
+                String text = assertThrows(LockException.class, () -> locks.acquire("k"))
+                        .toString();
+                assertTrue(text.contains("WRONGPASS"), text);
+            }
+        }
+    }
+
+    private LettuceConnectionFactory start(RedisConfiguration settings) {
+        var factory = new LettuceConnectionFactory(settings);
+        factories.add(factory);
+        factory.start();
+        return factory;
+    }
+
+    /** The factory reads after the locks have closed, so they must leave its client open. */
+    private static void write(LettuceConnectionFactory factory) throws InterruptedException {
+        try (Locks locks = SpringLocks.of(factory);
+                Hold hold = locks.acquire("k")) {
+            hold.guard("SET", "{k}guest", "alice");
+        }
+        assertEquals("alice", new StringRedisTemplate(factory).opsForValue().get("{k}guest"));
+    }
+}
