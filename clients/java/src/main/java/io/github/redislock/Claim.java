@@ -97,9 +97,9 @@ final class Claim {
         });
     }
 
-    /** Sends the last command until it is answered. If that needs several tries, the claim is in doubt. */
-    void end(Supplier<List<Object>> farewell, Master.Lane lane, Consumer<Answer> then) {
-        end(farewell, lane, Loop.now() + CANCEL_MS, then);
+    /** Sends the last command until it is answered. After a lost reply, the answer has no value. */
+    void end(Supplier<List<Object>> farewell, Consumer<Answer> then) {
+        end(farewell, Loop.now() + CANCEL_MS, false, then);
     }
 
     /** Lets later nested requests use the owner for these keys again. */
@@ -107,13 +107,15 @@ final class Claim {
         if (!isInDoubt) for (String key : keys) owner.keys.remove(key);
     }
 
-    private void end(Supplier<List<Object>> farewell, Master.Lane lane, double until, Consumer<Answer> then) {
-        send(farewell.get(), lane, answer -> {
+    private void end(Supplier<List<Object>> farewell, double until, boolean mayHaveEnded, Consumer<Answer> then) {
+        send(farewell.get(), Master.Lane.OTHER, answer -> {
             isInDoubt |= answer.mayHaveRun();
             if (answer.failed() && !answer.is("WRONGTYPE") && link.isTemporary(answer) && Loop.now() < until) {
-                link.loop.new Timer(() -> end(farewell, lane, until, then)).set(Loop.now() + POLL_MS);
+                Runnable again = () -> end(farewell, until, mayHaveEnded || answer.mayHaveRun(), then);
+                link.loop.new Timer(again).set(Loop.now() + POLL_MS);
             } else {
-                then.accept(answer);
+                // A reply of 0 could mean that the earlier try has worked.
+                then.accept(mayHaveEnded && !answer.failed() ? new Answer(null, null) : answer);
             }
         });
     }

@@ -1,5 +1,7 @@
 package io.github.redislock;
 
+import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -150,13 +152,25 @@ public final class FencedLock implements Lock {
         return entry != null && entry.hold.isHeld() ? countOf(entry) : 0;
     }
 
-    /** {@return whether anybody holds the key: alone if this lock is exclusive, and otherwise in another mode} */
+    /**
+     * {@return whether anybody holds the key: alone if this lock is exclusive, and otherwise in another mode} A client
+     * of another kind counts as an exclusive holder.
+     */
     public boolean isLocked() {
-        Object info = ask("LOCK.INFO").value();
-        Object mode = info instanceof List<?> list
-                ? list.get(list.indexOf("mode") + 1)
-                : ((Map<?, ?>) Objects.requireNonNull(info)).get("mode");
+        Answer info = ask("LOCK.INFO");
+        Object mode = info.failed() ? "exclusive" : fieldsOf(info.value()).get("mode");
         return mode != null && mode.equals("exclusive") == options.isExclusive();
+    }
+
+    /** {@return the longest rest of a lease on the server, or zero if nobody holds the key with redis-lock} */
+    public Duration remaining() {
+        long longest = 0;
+        if (fieldsOf(ask("LOCK.INFO").value()).get("held-by") instanceof List<?> holders) {
+            for (Object holder : holders) {
+                if (fieldsOf(holder).get("ttl-ms") instanceof Long rest) longest = Math.max(longest, rest);
+            }
+        }
+        return Duration.ofMillis(longest);
     }
 
     /**
@@ -165,7 +179,10 @@ public final class FencedLock implements Lock {
      * @return whether the key existed
      */
     public boolean forceUnlock() {
-        return ask("DEL").number() == 1;
+        boolean existed = ask("DEL").number() == 1;
+        ThreadHolds.Entry entry = entry();
+        if (entry != null) entry.hold.lease.onStale(); // The thread could enter again before the notification.
+        return existed;
     }
 
     /** Is not supported. */
@@ -250,7 +267,15 @@ public final class FencedLock implements Lock {
 
     private Answer ask(String command) {
         Answer answer = requests.link.ask(key, List.of(command, key)).join();
-        if (answer.failed()) throw answer.explain(toString());
+        if (answer.failed() && !answer.is("WRONGTYPE")) throw answer.explain(toString());
         return answer;
+    }
+
+    /** RESP2 sends a map as a list. */
+    private static Map<?, ?> fieldsOf(@Nullable Object reply) {
+        if (!(reply instanceof List<?> list)) return reply instanceof Map<?, ?> map ? map : Map.of();
+        var fields = new HashMap<Object, Object>();
+        for (int index = 0; index + 1 < list.size(); index += 2) fields.put(list.get(index), list.get(index + 1));
+        return fields;
     }
 }

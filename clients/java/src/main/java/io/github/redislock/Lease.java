@@ -36,8 +36,10 @@ final class Lease implements Audience.Listener {
     /** Whether the lease on the server reaches the cap, so that it needs no further extension. */
     private volatile boolean isFinal;
 
+    /** The end of a fixed lease. */
+    private volatile double cap;
+
     private long ttl;
-    private double cap;
     private double keepUntil;
     private double nextExtension;
     private boolean isExtending;
@@ -94,6 +96,7 @@ final class Lease implements Audience.Listener {
 
     /** Moves the cap. Waits for the server only if the lease would end before the next regular extension could help. */
     boolean prolong(double atMostMs) {
+        if (cap == Loop.NEVER) return isHeld();
         double until = Loop.now() + atMostMs;
         var done = new CompletableFuture<@Nullable Void>();
         loop.run(() -> {
@@ -101,8 +104,7 @@ final class Lease implements Audience.Listener {
             double wanted = Math.min(ttl, cap - Loop.now());
             boolean isUrgent = isFinal && deadline - Loop.now() < wanted / 2;
             if (isFinal) nextExtension = Math.min(nextExtension, deadline - wanted / 2);
-            if (isUrgent && Claim.validUntil(Loop.now(), (long) wanted) > deadline)
-                extended.thenRun(() -> done.complete(null));
+            if (isUrgent) extended.thenRun(() -> done.complete(null));
             else done.complete(null);
             keepAlive();
         });
@@ -138,10 +140,10 @@ final class Lease implements Audience.Listener {
         return freed;
     }
 
+    /** The server has refused the token, or the holder has deleted the key. */
     void onStale() {
-        loop.run(() -> {
-            if (!isChanging && !isEnding) onGone();
-        });
+        if (!isReleased.get()) lose(GONE, null);
+        loop.run(this::onGone);
     }
 
     @Override
@@ -197,6 +199,7 @@ final class Lease implements Audience.Listener {
     }
 
     private void onGone() {
+        if (isReleased.get()) return;
         lose(GONE, null);
         isDismissed = false;
         keepAlive();
@@ -246,7 +249,7 @@ final class Lease implements Audience.Listener {
                 next = reachesCap && cap == askedCap ? Loop.NEVER : asked + length / 3.0;
             } else if (answer.failed() && !answer.is("WRONGTYPE")) {
                 if (!isEnding) claim.link.warn(claim.label(), answer);
-            } else if (!isChanging && askedToken == token && !isReleased.get()) {
+            } else if (!isChanging && askedToken == token) {
                 onGone();
             }
             nextExtension = Math.min(nextExtension, next);
@@ -289,23 +292,19 @@ final class Lease implements Audience.Listener {
             return;
         }
         claim.isInDoubt |= isChanging;
-        boolean wasInDoubt = claim.isInDoubt;
         Supplier<List<Object>> farewell = () -> {
             long rest = (long) Math.ceil(keepUntil - Loop.now());
             if (rest > 0) return claim.command("EXTEND", rest, "EXACT", "TOKEN", token);
-            return wasInDoubt ? claim.cancellation() : claim.command("RELEASE", "TOKEN", token);
+            return claim.isInDoubt ? claim.cancellation() : claim.command("RELEASE", "TOKEN", token);
         };
-        claim.isInDoubt = false;
-        claim.end(farewell, keeps ? Master.Lane.EXTENSION : Master.Lane.OTHER, answer -> {
-            // After a lost reply, 0 can mean that the first try has worked.
-            boolean isGone = answer.is("WRONGTYPE") || (!answer.failed() && answer.number() == 0);
-            if (isGone && !claim.isInDoubt && !(keeps && isChanging)) lose(GONE, null);
-            claim.isInDoubt |= wasInDoubt;
+        claim.end(farewell, answer -> {
+            boolean isGone = answer.is("WRONGTYPE") || Long.valueOf(0).equals(answer.value());
+            if (isGone && !isChanging) lose(GONE, null);
             if (answer.number() == 1 && !keeps) claim.freeKeys();
-            if (answer.failed() && !isGone && !isLost)
-                Loop.LOG.warn("{}: stays until its lease expires: {}", claim.label(), answer.text());
+            boolean hasFailed = answer.failed() && !isGone && !isLost;
+            if (hasFailed) Loop.LOG.warn("{}: stays until its lease expires: {}", claim.label(), answer.text());
             // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
-            onEnd(keeps && answer.isRefusal() && !isGone ? answer.explain(claim.label()) : null);
+            onEnd(hasFailed && keeps && answer.isRefusal() ? answer.explain(claim.label()) : null);
         });
     }
 

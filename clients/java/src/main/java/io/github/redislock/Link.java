@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.lettuce.core.RedisCommandExecutionException;
 import io.lettuce.core.cluster.SlotHash;
 import java.util.HashMap;
 import java.util.List;
@@ -11,13 +12,12 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import org.jspecify.annotations.Nullable;
 
 /** Leads the commands of one Locks to the master that has their keys. */
 final class Link {
     static final String CLOSED = "this Locks is closed";
     /** The first connection loads the classes of Lettuce and Netty, which takes seconds on a busy machine. */
-    static final int FIRST_CONNECTION_MS = 20_000;
+    private static final int FIRST_CONNECTION_MS = 20_000;
 
     private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
@@ -53,6 +53,21 @@ final class Link {
     /** Whether a repeated request may succeed. If the server has never answered, the address is probably wrong. */
     boolean isTemporary(Answer answer) {
         return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed && !driver.isShutDown();
+    }
+
+    /** Opens the connections to one master, from any thread. */
+    CompletableFuture<Answer> warmUp() {
+        var answer = new CompletableFuture<Answer>();
+        List<String> ping = List.of("PING");
+        Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.OTHER, first -> {
+            if (first.failed()) then.accept(first);
+            else {
+                master.prepare();
+                master.send(ping, false, Master.Lane.EXTENSION, then);
+            }
+        });
+        loop.run(() -> call(slotOf(""), sender, answer::complete));
+        return answer;
     }
 
     /** Sends a command from any thread. */
@@ -111,7 +126,7 @@ final class Link {
             } else if (slot < 0) {
                 then.accept(new Answer(
                         null,
-                        new io.lettuce.core.RedisCommandExecutionException(
+                        new RedisCommandExecutionException(
                                 "ERR this server is part of a cluster: use Locks.of with a RedisClusterClient")));
             } else {
                 String host = redirection.group(2);
@@ -134,7 +149,7 @@ final class Link {
     }
 
     private boolean isSound(String address) {
-        @Nullable Master master = masters.get(address);
+        Master master = masters.get(address);
         return master == null || !master.isSuspect;
     }
 

@@ -1,9 +1,7 @@
 package io.github.redislock;
 
 import io.lettuce.core.RedisClient;
-import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.RedisClusterClient;
-import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
@@ -20,7 +18,7 @@ import org.jspecify.annotations.Nullable;
  * }
  * }</pre>
  *
- * <p>A new object opens its first connection at once, so that the first lock need not wait for it. If that fails, it
+ * <p>A new object opens its first connections at once, so that the first lock need not wait for them. If that fails, it
  * logs a warning, and each request tries again.
  */
 public final class Locks implements AutoCloseable {
@@ -35,7 +33,11 @@ public final class Locks implements AutoCloseable {
     private Locks(Driver driver) {
         link = new Link(driver);
         requests = new Requests(link);
-        Answer answer = link.ask("", List.of("PING")).join();
+        Answer answer = link.warmUp().join();
+        if (answer.error() instanceof IllegalStateException e) {
+            link.loop.run(link::close);
+            throw new IllegalArgumentException("the client cannot connect: " + e.getMessage(), e);
+        }
         if (answer.failed()) Loop.LOG.warn("redis-lock has not reached its server: {}", answer.text());
         hook = new Thread(null, this::shutDown, "redis-lock-shutdown", 0, false);
         whileRunning(() -> Runtime.getRuntime().addShutdownHook(hook));
@@ -48,19 +50,17 @@ public final class Locks implements AutoCloseable {
      *     redis-sentinel://host1,host2,host3#main}
      */
     public static Locks connect(String uri) {
-        RedisURI address = RedisURI.create(uri);
-        // Lettuce would wait for a minute for a frozen sentinel before it asks the next one.
-        for (RedisURI sentinel : address.getSentinels()) sentinel.setTimeout(Duration.ofSeconds(1));
-        return new Locks(new Driver(RedisClient.create(address), true));
+        return new Locks(new Driver(uri));
     }
 
     /**
      * {@return the locks of the server to which a client connects} The package opens its own connections with it.
      *
      * @param client a client that was created with the URI of a server or of sentinels
+     * @throws IllegalArgumentException if the client has no URI, or is shut down
      */
     public static Locks of(RedisClient client) {
-        return new Locks(new Driver(Objects.requireNonNull(client, "client"), false));
+        return new Locks(new Driver(Objects.requireNonNull(client, "client")));
     }
 
     /**

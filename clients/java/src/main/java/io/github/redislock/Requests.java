@@ -7,10 +7,14 @@ import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.function.BiConsumer;
 import org.jspecify.annotations.Nullable;
 
 /** Starts the waits of one Locks, and hands their results to blocking and asynchronous callers. */
 final class Requests {
+    /** The JVM waits for this long for a server that does not answer. */
+    private static final int LAST_WORDS_MS = 2000;
+
     final Link link;
     private final Gate gate = new Gate();
     private boolean isClosing;
@@ -41,7 +45,7 @@ final class Requests {
         }
 
         /** Calls the action outside the loop. */
-        void whenComplete(java.util.function.BiConsumer<Lease, Throwable> action) {
+        void whenComplete(BiConsumer<Lease, Throwable> action) {
             result.whenCompleteAsync(action, link.loop.outside);
         }
 
@@ -99,7 +103,7 @@ final class Requests {
             CompletableFuture.allOf(all.toArray(CompletableFuture<?>[]::new))
                     .whenComplete((unused, error) -> done.complete(null));
         });
-        Loop.await(done, 2 * Claim.RELEASE_MS);
+        Loop.await(done, LAST_WORDS_MS);
     }
 
     /** Gives the exception the stack of the caller, instead of that of the thread that has read the reply. */

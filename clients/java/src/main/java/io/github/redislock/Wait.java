@@ -146,7 +146,7 @@ final class Wait implements Audience.Listener {
             return;
         }
         limit.set(Loop.now() + Claim.RELEASE_MS);
-        claim.end(() -> cancels ? claim.cancellation() : claim.command("RELEASE"), Master.Lane.OTHER, answer -> {
+        claim.end(() -> cancels ? claim.cancellation() : claim.command("RELEASE"), answer -> {
             if (!cancels && !answer.failed()) claim.freeKeys();
             done.run();
         });

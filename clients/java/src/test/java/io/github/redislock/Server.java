@@ -44,11 +44,15 @@ public final class Server implements AutoCloseable {
             var lines = new ArrayList<>(
                     List.of("port " + port, "bind 127.0.0.1", "save \"\"", "repl-diskless-sync-delay 0"));
             lines.addAll(List.of(settings));
-            if (lines.stream().noneMatch(line -> line.startsWith("loadmodule")))
+            boolean isSentinel = lines.stream().anyMatch(line -> line.startsWith("sentinel"));
+            if (!isSentinel && lines.stream().noneMatch(line -> line.startsWith("loadmodule")))
                 lines.add("loadmodule \"" + MODULE + "\"");
             Files.write(folder.resolve("redis.conf"), lines);
             Path log = folder.resolve("log");
-            process = new ProcessBuilder(System.getenv().getOrDefault("REDIS_SERVER", "redis-server"), "redis.conf")
+            var command = new ArrayList<>(
+                    List.of(System.getenv().getOrDefault("REDIS_SERVER", "redis-server"), "redis.conf"));
+            if (isSentinel) command.add("--sentinel");
+            process = new ProcessBuilder(command)
                     .directory(folder.toFile())
                     .redirectErrorStream(true)
                     .redirectOutput(log.toFile())
@@ -56,12 +60,17 @@ public final class Server implements AutoCloseable {
             Runtime.getRuntime().addShutdownHook(new Thread(process::destroyForcibly));
             eventually(
                     "the server has started",
-                    () -> !process.isAlive() || read(log).contains("Ready to accept"));
+                    () -> !process.isAlive() || read(log).contains(isSentinel ? "+monitor" : "Ready to accept"));
             assertTrue(process.isAlive(), () -> read(log));
             connection = CLIENT.connect(RedisURI.create(uri()));
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+    }
+
+    /** Starts a sentinel that knows the master as `main`. */
+    public static Server sentinel(Server master) {
+        return new Server("sentinel monitor main 127.0.0.1 " + master.port + " 1");
     }
 
     public static int freePort() throws IOException {

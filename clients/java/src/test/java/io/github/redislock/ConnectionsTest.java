@@ -1,0 +1,201 @@
+package io.github.redislock;
+
+import static io.github.redislock.Server.eventually;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.lettuce.core.ClientOptions;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.SslOptions;
+import io.lettuce.core.cluster.ClusterClientOptions;
+import io.lettuce.core.cluster.RedisClusterClient;
+import io.lettuce.core.protocol.ProtocolVersion;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.NullUnmarked;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+@NullUnmarked
+class ConnectionsTest extends Scene {
+    private Locks behind(Proxy proxy) {
+        // The client of a user reconnects, and then sends unanswered commands again.
+        return closeLater(Locks.of(closeLater(RedisClient.create(proxy.uri()))));
+    }
+
+    private static String failureOf(Locks locks, String key) {
+        return assertThrows(LockException.class, () -> locks.acquire(key)).getMessage();
+    }
+
+    /** Waits for a lock, so that the subscription is used too. */
+    private static void useAllConnections(Locks locks) throws Exception {
+        Hold first = locks.acquire(List.of("{ü}a", "{ü}b"), LONG);
+        var second = locks.acquireAsync("{ü}a");
+        assertEquals(
+                List.of(1L, true),
+                List.of(first.guard("INCR", "{ü}n"), locks.lock("{ü}b").isLocked()));
+        assertTrue(locks.lock("{ü}b").remaining().toMinutes() > 5);
+        first.close();
+        Hold hold = second.get();
+        locks.lock("{ü}a").forceUnlock();
+        hold.lost().get(8000, MILLISECONDS);
+    }
+
+    @Test
+    void aGuardedCommandIsNeverSentTwice() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        try (Hold hold = behind(proxy).acquire("k")) {
+            for (long turn = 1; turn <= 10; turn++) {
+                proxy.losesReplyTo.set("LOCK.GUARD");
+                assertTrue(assertThrows(LockException.class, () -> hold.guard("INCR", "n"))
+                        .getMessage()
+                        .contains("may have run"));
+                Thread.sleep(150); // Lettuce would reconnect.
+                assertEquals(2 * turn, hold.guard("INCR", "n"));
+            }
+        }
+    }
+
+    @Test
+    void lostRepliesToAcquireAndReleaseAreNoErrors() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        FencedLock lock = behind(proxy).lock("k", LONG);
+        proxy.losesReplyTo.set("LOCK.ACQUIRE");
+        lock.lock();
+        assertEquals(1, lock.getHoldCount());
+        Hold hold = lock.hold();
+        proxy.losesReplyTo.set("LOCK.RELEASE");
+        lock.unlock();
+        eventually("the release is repeated", () -> server.calls("lock.release") == 2);
+        Thread.sleep(200);
+        hold.close();
+        expectFree("k");
+    }
+
+    @Test
+    void silentConnectionsAreReplacedAndTheOutageLeavesNothing() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = behind(proxy);
+        Hold kept = remote.acquire("kept", DEFAULTS.withTtl(Duration.ofSeconds(18)));
+        Hold released = remote.acquire("released", LONG);
+        proxy.setDown(true);
+        released.close();
+        assertThrows(LockException.class, () -> remote.lock("late", LONG).tryLock(100, MILLISECONDS));
+        long extensions = server.calls("lock.extend");
+        proxy.setDown(false);
+        expectFree("released");
+        eventually("the lease is extended", () -> server.calls("lock.extend") > extensions);
+        assertEquals(0, server.redis().exists("late"));
+        kept.close();
+    }
+
+    @Test
+    void theDatabaseAndTheUserOfAnAddressCount() throws Exception {
+        server.call("ACL", "SETUSER", "app", "on", ">s/e#c", "~*", "&*", "+@all");
+        String address = "@127.0.0.1:" + server.port;
+        Hold hold = closeLater(Locks.connect("redis://app:s%2Fe%23c" + address + "?db=2"))
+                .acquire("k");
+        assertEquals(0, server.redis().exists("k"));
+        server.redis().select(2);
+        assertEquals(hold.token(), server.holder("k", "token"));
+        assertTrue(failureOf(closeLater(Locks.connect("redis://app:wrong" + address)), "k")
+                .contains("WRONGPASS"));
+    }
+
+    @Test
+    void aWrongAddressOrClientFailsAtOnce() throws Exception {
+        int port = Server.freePort();
+        assertTrue(failureOf(closeLater(Locks.connect("redis://127.0.0.1:" + port)), "k")
+                .contains(":" + port));
+        assertThrows(IllegalArgumentException.class, () -> Locks.of(closeLater(RedisClient.create())));
+    }
+
+    @Test
+    void aClientWithResp2AndAShortTimeoutWorksAndStaysOpen() throws Exception {
+        RedisClient client = closeLater(RedisClient.create(server.uri() + "?timeout=2s"));
+        client.setOptions(
+                ClientOptions.builder().protocolVersion(ProtocolVersion.RESP2).build());
+        try (Locks own = Locks.of(client)) {
+            useAllConnections(own);
+            server.call("CLIENT", "PAUSE", 2300, "WRITE");
+            assertTrue(own.lock("k").tryLock());
+        }
+        assertEquals("PONG", client.connect().sync().ping());
+    }
+
+    @Test
+    void aClusterWithTlsAndAPasswordWorks(@TempDir Path folder) throws Exception {
+        String certificate = folder.resolve("cert.pem").toString();
+        String key = folder.resolve("key.pem").toString();
+        String request =
+                "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -out \"$0\" -keyout \"$1\"";
+        assertEquals(
+                0,
+                new ProcessBuilder("sh", "-c", request, certificate, key)
+                        .start()
+                        .waitFor());
+        int port = Server.freePort();
+        Server node = closeLater(new Server(
+                "cluster-enabled yes",
+                "cluster-announce-ip 127.0.0.1",
+                "cluster-port " + Server.freePort(),
+                "tls-cluster yes",
+                "tls-port " + port,
+                "tls-auth-clients no",
+                "tls-cert-file " + certificate,
+                "tls-key-file " + key,
+                "tls-ca-cert-file " + certificate));
+        node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+        eventually("the cluster is up", () -> node.redis().clusterInfo().contains("cluster_state:ok"));
+        node.redis().configSet("requirepass", "secret");
+        var client = closeLater(RedisClusterClient.create(RedisURI.create("rediss://:secret@127.0.0.1:" + port)));
+        var ssl =
+                SslOptions.builder().trustManager(Path.of(certificate).toFile()).build();
+        client.setOptions(ClusterClientOptions.builder().sslOptions(ssl).build());
+        Locks cluster = closeLater(Locks.of(client));
+        useAllConnections(cluster);
+        assertTrue(assertThrows(LockException.class, () -> cluster.acquire(List.of("a", "b"), LONG))
+                .getMessage()
+                .contains("CROSSSLOT"));
+    }
+
+    @Test
+    void aFrozenSentinelIsSkipped() throws Exception {
+        try (var frozen = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
+            Server sentinel = closeLater(Server.sentinel(server));
+            Proxy first = closeLater(new Proxy(sentinel.port));
+            String addresses =
+                    List.of(first.uri(), "redis://127.0.0.1:" + frozen.getLocalPort(), sentinel.uri()).stream()
+                            .map(uri -> uri.substring("redis://".length()))
+                            .collect(Collectors.joining(","));
+            Locks own = closeLater(Locks.connect("redis-sentinel://" + addresses + "#main"));
+            first.setDown(true);
+            server.call("CLIENT", "KILL", "TYPE", "normal");
+            own.acquireAsync("k").get(30_000, MILLISECONDS).close();
+        }
+    }
+
+    @Test
+    void closeEndsWaitsAndConnections() throws Exception {
+        take("k");
+        var waiter = new Task<>(() -> failureOf(locks, "k"));
+        server.expectWaiters("k", 1);
+        Hold hold = locks.acquire("held", LONG);
+        locks.close();
+        assertTrue(waiter.get().contains("closed") && failureOf(locks, "free").contains("closed"));
+        assertFalse(hold.isHeld());
+        assertEquals(1, server.redis().exists("held"), "the work may go on");
+        assertThrows(LockLostException.class, hold::close);
+        eventually(
+                "the connections end", () -> server.redis().clientList().lines().count() == 1);
+        assertEquals(0L, server.info("k", "waiters"));
+    }
+}

@@ -1,0 +1,235 @@
+package io.github.redislock;
+
+import static io.github.redislock.Server.eventually;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.lang.ref.WeakReference;
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.stream.IntStream;
+import org.jspecify.annotations.NullUnmarked;
+import org.junit.jupiter.api.Test;
+
+@NullUnmarked
+class HoldTest extends Scene {
+    @Test
+    void guardReturnsEachKindOfReplyAndKeepsText() throws Exception {
+        String key = "{ä🔒} x";
+        try (Hold hold = locks.acquire(key, LONG.withName("näme\ud800"))) {
+            assertEquals(server.holder(key, "token"), hold.token());
+            assertTrue(server.holder(key, "owner").toString().matches(".+:\\d+:näme\\?:\\p{XDigit}{16}"));
+            assertEquals("OK", hold.guard("SET", "text", "grüße 🔒"));
+            assertEquals("grüße 🔒", server.redis().get("text"));
+            assertEquals(2L, hold.guard("RPUSH", "list", 1.5, new byte[] {'x'}));
+            assertEquals(List.of("1.5", "x"), hold.guard("LPOP", "list", 2));
+            assertNull(hold.guard("LPOP", "list"));
+            assertTrue(assertThrows(LockException.class, () -> hold.guard("INCR", "text"))
+                    .getMessage()
+                    .contains("not an integer"));
+            assertThrows(IllegalArgumentException.class, () -> hold.guard("SET", "text", List.of()));
+            assertTrue(hold.isHeld());
+        }
+    }
+
+    @Test
+    void badOptionsAreRefusedAndSendNothing() throws Exception {
+        assertThrows(IllegalArgumentException.class, () -> DEFAULTS.withTtl(Duration.ofMillis(9)));
+        assertThrows(IllegalArgumentException.class, () -> DEFAULTS.withWait(Duration.ofNanos(-1)));
+        assertThrows(IllegalArgumentException.class, () -> DEFAULTS.withLimit(0));
+        assertThrows(IllegalArgumentException.class, () -> locks.acquire(List.of(), DEFAULTS));
+        assertEquals(0, server.calls("lock.acquire"));
+        Duration forever = ChronoUnit.FOREVER.getDuration();
+        locks.acquire("k", DEFAULTS.withWait(forever).withAtMost(forever)).close();
+    }
+
+    @Test
+    void severalKeysAndTheCooldownReachTheServer() throws Exception {
+        try (Hold hold = locks.acquire(List.of("a", "b", "a"), LONG.withCooldown(Duration.ofSeconds(7)))) {
+            assertEquals(hold.token(), server.holder("b", "token"));
+            assertEquals(7000L, server.holder("a", "cooldown-ms"));
+        }
+        expectFree("a");
+        expectFree("b");
+    }
+
+    @Test
+    void aLossReachesTheFutureTheChecksAndClose() throws Exception {
+        var error = assertThrows(LockLostException.class, () -> {
+            try (Hold hold = locks.acquire("k", LONG)) {
+                server.redis().del("k");
+                assertTrue(hold.lost().get().getMessage().contains("the server no longer has it"));
+                assertFalse(hold.isHeld());
+                assertThrows(LockLostException.class, () -> hold.guard("SET", "data", 1));
+                hold.check();
+            }
+        });
+        assertInstanceOf(LockLostException.class, error.getSuppressed()[0]);
+        assertNull(server.redis().get("data"));
+    }
+
+    @Test
+    void aCallbackThatBlocksStopsNoOtherLock() throws Exception {
+        var stuck = new CompletableFuture<Void>();
+        var begun = new CompletableFuture<Void>();
+        Runnable block = () -> {
+            begun.complete(null);
+            stuck.join();
+        };
+        locks.acquire("a", LONG).lost().thenRun(block);
+        take("b");
+        locks.acquireAsync("b").thenRun(block);
+        server.redis().del("a");
+        begun.get();
+        free("b");
+        eventually("b is granted", () -> server.calls("lock.acquire") >= 4);
+        for (int turn = 0; turn < 20; turn++) locks.acquire("c").close();
+        stuck.complete(null);
+    }
+
+    @Test
+    void anyThreadClosesAnAsynchronousHold() throws Exception {
+        take("k");
+        var done = locks.acquireAsync("k").thenCompose(Hold::closeAsync);
+        server.expectWaiters("k", 1);
+        free("k");
+        done.get();
+        expectFree("k");
+    }
+
+    @Test
+    void aCancelledFutureLeavesNothing() {
+        for (int turn = 0; turn < 300; turn++) {
+            var future = locks.acquireAsync(List.of("k"), LONG);
+            LockSupport.parkNanos(turn * 3000L);
+            if (!future.cancel(false)) future.join().close();
+        }
+        take("k");
+        assertThrows(ExecutionException.class, locks.acquireAsync("k").orTimeout(200, MILLISECONDS)::get);
+        server.expectWaiters("k", 0);
+    }
+
+    @Test
+    void earlyInterruptsLeaveNoLock() throws Exception {
+        // With atLeast, even a lock that was granted but never used would stay.
+        LockOptions options = LONG.withAtLeast(Duration.ofMinutes(5));
+        int interrupted = 0;
+        for (int turn = 0; turn < 500; turn++) {
+            String key = "k" + turn;
+            var task = new Task<>(() -> locks.acquire(key, options));
+            LockSupport.parkNanos(turn * 500L);
+            task.thread.interrupt();
+            try {
+                task.get().closeAfter(Duration.ZERO);
+            } catch (ExecutionException e) {
+                assertInstanceOf(InterruptedException.class, e.getCause());
+                interrupted++;
+            }
+        }
+        assertTrue(interrupted > 0);
+        eventually("no lock is left", () -> server.redis().dbsize() == 0);
+    }
+
+    @Test
+    void anInterruptedThreadStillWritesAndReleases() throws Exception {
+        Hold hold = locks.acquire("k", LONG);
+        Thread.currentThread().interrupt();
+        assertEquals(1L, hold.guard("INCR", "n"));
+        hold.close();
+        assertTrue(Thread.interrupted());
+        expectFree("k");
+    }
+
+    @Test
+    void onlyLivingHoldersOfASharedOrLimitedLockAreExtended() throws Exception {
+        server.call("LOCK.ACQUIRE", "readers", "dead", 4000, "SHARED");
+        try (Hold reader = locks.acquire("readers", SHORT.withShared());
+                Hold permit = locks.acquire("permits", SHORT.withLimit(2))) {
+            Thread.sleep(4500);
+            assertEquals(1L, server.info("readers", "holders"));
+            assertEquals(reader.token(), server.holder("readers", "token"));
+            assertEquals(permit.token(), server.holder("permits", "token"));
+            assertEquals(2L, server.info("permits", "limit"));
+        }
+    }
+
+    @Test
+    void aFixedLeaseCapsAShortOne() throws Exception {
+        server.redis().configSet("redislock.max-ttl-ms", "5000");
+        locks.acquire("hours", SHORT.withAtMost(Duration.ofHours(25))).close();
+        long start = System.nanoTime();
+        Hold hold = locks.acquire("k", SHORT.withAtMost(Duration.ofSeconds(6)));
+        assertTrue((Long) server.holder("k", "ttl-ms") <= 4000);
+        assertTrue(hold.lost().get().getMessage().contains("its fixed lease has ended"));
+        assertTrue(System.nanoTime() - start > 5.9e9);
+        expectFree("k");
+        assertFalse(hold.extend(Duration.ofHours(1)));
+    }
+
+    @Test
+    void waitersOfManyKeysShareOneSubscription() throws Exception {
+        var waits = new ArrayList<CompletableFuture<Void>>();
+        for (int key = 0; key < 1000; key++) {
+            take("k" + key);
+            waits.add(locks.acquireAsync("k" + key).thenCompose(Hold::closeAsync));
+        }
+        server.expectWaiters("k999", 1);
+        assertEquals(
+                1,
+                server.call("CLIENT", "LIST", "TYPE", "pubsub")
+                        .toString()
+                        .lines()
+                        .count());
+        IntStream.range(0, 1000).forEach(key -> free("k" + key));
+        for (var wait : waits) wait.get();
+    }
+
+    @Test
+    void onlyTheFirstWaitersOfAKeySendRequestsAndTheOthersKeepTheirOrder() throws Exception {
+        take("k");
+        var waits = new ArrayList<CompletableFuture<Long>>();
+        for (int waiter = 0; waiter < 500; waiter++) {
+            waits.add(locks.acquireAsync("k")
+                    .thenCompose(hold -> hold.closeAsync().thenApply(done -> hold.token())));
+        }
+        server.expectWaiters("k", Gate.WIDTH);
+        assertThrows(LockTakenException.class, () -> locks.acquire("k", DEFAULTS.withWait(Duration.ofMillis(300))));
+        assertEquals((long) Gate.WIDTH, server.info("k", "waiters"));
+        try (Hold outer = locks.acquire("outer")) {
+            var nested = outer.acquireAsync(List.of("k"), DEFAULTS);
+            server.expectWaiters("k", Gate.WIDTH + 1);
+            nested.cancel(false);
+        }
+        free("k");
+        // Requests on different connections can overtake each other, but only inside the gate.
+        for (int waiter = 0; waiter < 500 - 3 * Gate.WIDTH; waiter++) {
+            assertTrue(
+                    waits.get(waiter).get() < waits.get(waiter + 3 * Gate.WIDTH).get());
+        }
+    }
+
+    @Test
+    void aReleasedOrLostLockKeepsNoMemory() throws Exception {
+        Hold hold = locks.acquire("released", LONG);
+        var released = new WeakReference<>(hold.lease);
+        hold.close();
+        hold = locks.acquire("lost", LONG);
+        var lost = new WeakReference<>(hold.lease);
+        server.redis().del("lost");
+        hold = null;
+        eventually("both are collected", () -> {
+            System.gc();
+            return released.get() == null && lost.get() == null;
+        });
+    }
+}

@@ -1,0 +1,71 @@
+package io.github.redislock;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+import org.jspecify.annotations.NullUnmarked;
+
+/** The programs of ProcessTest. The arguments are the name of one, and the address of the server. */
+@NullUnmarked
+final class Programs {
+    private Programs() {}
+
+    public static void main(String[] arguments) throws Exception {
+        Locks locks = Locks.connect(arguments[1]);
+        switch (arguments[0]) {
+            case "slow-shutdown" -> slowShutdown(locks);
+            case "virtual-threads" -> virtualThreads(locks);
+            default -> threadsEnd(locks);
+        }
+    }
+
+    /** Another hook lets the work go on until the input ends. */
+    private static void slowShutdown(Locks locks) throws Exception {
+        Hold hold = locks.acquire("k", LockOptions.defaults().withTtl(Duration.ofMinutes(10)));
+        Thread work = Thread.currentThread();
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            while (work.isAlive()) LockSupport.parkNanos(10_000_000);
+        }));
+        hold.lost().thenAccept(loss -> System.out.println(loss.getMessage()));
+        System.out.println("held");
+        System.in.readAllBytes();
+    }
+
+    /** The JVM has one carrier thread, so a virtual thread that waits while it is pinned stops all others. */
+    private static void virtualThreads(Locks locks) throws Exception {
+        var threads = (ExecutorService)
+                Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+        var tasks = new ArrayList<Future<?>>();
+        for (int caller = 0; caller < 200; caller++) {
+            tasks.add(threads.submit(() -> {
+                FencedLock lock = locks.lock("k");
+                if (!lock.tryLock(100, 100, TimeUnit.SECONDS) || !lock.tryLock())
+                    throw new IllegalStateException("taken");
+                lock.hold().guard("INCR", "n");
+                Thread.sleep(1);
+                Thread.currentThread().interrupt();
+                lock.unlock();
+                lock.unlock();
+                return null;
+            }));
+        }
+        for (Future<?> task : tasks) task.get();
+        System.out.println("done");
+    }
+
+    private static void threadsEnd(Locks locks) throws Exception {
+        locks.acquireAsync("k").get().close();
+        locks.close();
+        for (int tries = 0; tries < 300; tries++, Thread.sleep(100)) {
+            var names = Thread.getAllStackTraces().keySet().stream().map(Thread::getName);
+            if (names.noneMatch(name -> name.startsWith("redis-lock") || name.startsWith("lettuce"))) {
+                System.out.println("done");
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+package io.github.redislock;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import org.jspecify.annotations.NullUnmarked;
+
+/** Stands between the package and a server, and loses what a test chooses. */
+@NullUnmarked
+final class Proxy implements AutoCloseable {
+    /** The next command with this text reaches the server, and the connection closes in place of its reply. */
+    final AtomicReference<String> losesReplyTo = new AtomicReference<>();
+
+    private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
+    private final List<Socket> sockets = new CopyOnWriteArrayList<>();
+    private final List<AtomicBoolean> silences = new CopyOnWriteArrayList<>();
+    private volatile boolean isDown;
+
+    private interface Job {
+        void run() throws IOException;
+    }
+
+    Proxy(int port) throws IOException {
+        start(() -> {
+            while (true) connect(listener.accept(), new Socket(InetAddress.getLoopbackAddress(), port));
+        });
+    }
+
+    String uri() {
+        return "redis://127.0.0.1:" + listener.getLocalPort();
+    }
+
+    /** Drops all data. A connection that has lost data stays silent for ever, as behind a firewall. */
+    void setDown(boolean down) {
+        isDown = down;
+        if (down) for (AtomicBoolean silence : silences) silence.set(true);
+    }
+
+    @Override
+    public void close() throws IOException {
+        listener.close();
+        for (Socket socket : sockets) socket.close();
+    }
+
+    private void connect(Socket client, Socket server) {
+        sockets.addAll(List.of(client, server));
+        var isSilent = new AtomicBoolean(isDown);
+        var isDoomed = new AtomicBoolean();
+        silences.add(isSilent);
+        start(() -> {
+            byte[] buffer = new byte[65536];
+            for (int size; (size = client.getInputStream().read(buffer)) > 0; ) {
+                String text = losesReplyTo.get();
+                if (text != null && new String(buffer, 0, size, ISO_8859_1).contains(text)) {
+                    isDoomed.set(losesReplyTo.compareAndSet(text, null));
+                }
+                if (!isSilent.get()) server.getOutputStream().write(buffer, 0, size);
+            }
+            server.close();
+        });
+        start(() -> {
+            byte[] buffer = new byte[65536];
+            for (int size; (size = server.getInputStream().read(buffer)) > 0 && !isDoomed.get(); ) {
+                if (!isSilent.get()) client.getOutputStream().write(buffer, 0, size);
+            }
+            client.close();
+        });
+    }
+
+    @SuppressWarnings("EmptyCatch")
+    private static void start(Job job) {
+        var thread = new Thread(() -> {
+            try {
+                job.run();
+            } catch (IOException closed) {
+                // The test has ended, or the package has closed the connection.
+            }
+        });
+        thread.setDaemon(true);
+        thread.start();
+    }
+}
