@@ -92,6 +92,7 @@ fn change_key(
             Effect::Granted { lock, token, .. }
             | Effect::Cooling { lock, token, .. }
             | Effect::Merged { lock, token }
+            | Effect::Changed { lock, token }
             | Effect::Extended { lock, token, .. } => {
                 is_modified |= !matches!(effect, Effect::Extended { is_raised: false, .. });
                 store_hold(ctx, now, (name, key), (*lock, *token), origin);
@@ -180,6 +181,7 @@ fn tell(ctx: Context<'_>, effect: &Effect) {
         Effect::Key { .. }
         | Effect::Granted { .. }
         | Effect::Extended { .. }
+        | Effect::Changed { .. }
         | Effect::Cooling { .. }
         | Effect::Merged { .. }
         | Effect::Ended { .. } => {}
@@ -219,6 +221,7 @@ fn event(effect: &Effect) -> Option<&'static CStr> {
     match effect {
         Effect::Granted { .. } => Some(c"lock.acquire"),
         Effect::Extended { .. } => Some(c"lock.extend"),
+        Effect::Changed { .. } => Some(c"lock.change"),
         Effect::Cooling { reason, .. } | Effect::Ended { reason, .. } => match reason {
             EndReason::Released | EndReason::Undelivered => Some(c"lock.release"),
             EndReason::Expired | EndReason::SessionClosed => Some(c"lock.expire"),

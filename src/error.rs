@@ -188,6 +188,9 @@ fn refused(refusal: &Refusal, f: &mut Formatter<'_>) -> fmt::Result {
             )
         }
         Refusal::RaiseShared => f.write_str("ERR RAISE needs an exclusive hold"),
+        Refusal::Stale(token) => {
+            write!(f, "STALE this owner has no live hold with the token {}", token.get())
+        }
         Refusal::Unconfirmed(it) => {
             write!(f, "NOREPLICAS no replica has confirmed the change in time: {}", outcome(*it))
         }
@@ -246,6 +249,9 @@ fn outcome(unconfirmed: Unconfirmed) -> &'static str {
         Unconfirmed::ExactLease => "the shorter of the old and the new lease counts",
         Unconfirmed::Token => {
             "the old lease still counts, but the token may have risen: repeat the request to learn it"
+        }
+        Unconfirmed::Mode => {
+            "the weaker mode counts, and the token may have changed: repeat the request to learn it"
         }
     }
 }

@@ -17,6 +17,7 @@ struct Stats {
     refused_waits: u64,
     releases: u64,
     extends: u64,
+    mode_changes: u64,
     expired_leases: u64,
     session_ends: u64,
     forced_breaks: u64,
@@ -59,6 +60,7 @@ impl Stats {
                 self.waits.add(*us);
             }
             Effect::Extended { .. } => self.extends += 1,
+            Effect::Changed { .. } => self.mode_changes += 1,
             Effect::Cooling { reason, .. } | Effect::Ended { reason, .. } => match reason {
                 EndReason::Released => self.releases += 1,
                 EndReason::Expired => self.expired_leases += 1,
@@ -87,6 +89,7 @@ pub fn fields() -> Vec<(&'static CStr, u64)> {
             (c"refused_waits", stats.refused_waits),
             (c"releases", stats.releases),
             (c"extends", stats.extends),
+            (c"mode_changes", stats.mode_changes),
             (c"expired_leases", stats.expired_leases),
             (c"session_ends", stats.session_ends),
             (c"forced_breaks", stats.forced_breaks),

@@ -2,7 +2,7 @@
 
 use crate::formats::record::Record;
 use crate::formats::talk::{Answer, Memory, Message};
-use crate::locks::hold::{ClientId, HoldSpec};
+use crate::locks::hold::{ClientId, HoldSpec, Mode};
 use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::{StoredTokens, Token};
 use crate::output::Unavailable;
@@ -76,6 +76,21 @@ pub struct Extend<'a> {
     pub raise: Option<Token>,
 }
 
+/// An owner changes the mode of its hold.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a> {
+    /// The connection that can wait for the reply, or `None` in a transaction or a script.
+    pub client: Option<ClientId>,
+    /// The key.
+    pub at: KeyRef<'a>,
+    /// The owner.
+    pub owner: &'a [u8],
+    /// The token of the hold before the change.
+    pub token: Token,
+    /// The new mode.
+    pub mode: Mode,
+}
+
 /// An event that can change the state of the engine. All keys of a command are in the same
 /// database. The caller may send `Expire` and `GrantNext` only while the server accepts writes.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +101,8 @@ pub enum Event<'a> {
     Release(Release<'a>),
     /// LOCK.EXTEND and LOCK.MEXTEND.
     Extend(Extend<'a>),
+    /// LOCK.CHANGE.
+    Change(Change<'a>),
 
     /// Ends expired holds and what connections have left behind, in at most this number of locks,
     /// and tells replicas which owners have left the wait queues.
@@ -188,6 +205,7 @@ impl Event<'_> {
         match self {
             Self::Acquire(it) => Some((it.client, it.owner)),
             Self::Extend(it) => Some((it.client, it.owner)),
+            Self::Change(it) => Some((it.client, it.owner)),
             _ => None,
         }
     }
@@ -199,7 +217,8 @@ impl Event<'_> {
             | Self::Release(Release { keys, .. })
             | Self::Extend(Extend { keys, .. })
             | Self::GrantNext(keys) => Some(keys),
-            Self::ApplyGrant(at, _)
+            Self::Change(Change { at, .. })
+            | Self::ApplyGrant(at, _)
             | Self::ApplyEnd(at, _)
             | Self::Recover(Recover::Merge(Some(at))) => Some(std::slice::from_ref(at)),
             _ => None,

@@ -26,7 +26,7 @@ mod waiting;
 pub use containers::bytes::{Bytes, ShortBytes};
 pub use engine::info::{LockInfo, LockSummary, WaiterInfo};
 pub use engine::state::Engine;
-pub use event::{Acquire, AsyncLoad, Event, Extend, Recover, Release, Wait};
+pub use event::{Acquire, AsyncLoad, Change, Event, Extend, Recover, Release, Wait};
 pub use fail_point::FailPoint;
 pub use failover::merge::{CONTESTED, Merge};
 pub use failover::notes::Note;

@@ -76,6 +76,8 @@ pub enum Refusal {
     RaiseTooFar(Token),
     /// RAISE requires an exclusive hold, but the owner has a hold in another mode.
     RaiseShared,
+    /// The owner has no live hold with this token.
+    Stale(Token),
     /// The server grants no more locks.
     Retired,
     /// No tokens are left.
@@ -99,6 +101,8 @@ pub enum Unconfirmed {
     ExactLease,
     /// RAISE: the old lease counts, but the token may have changed.
     Token,
+    /// CHANGE: the weaker of both modes counts, and the token may have changed.
+    Mode,
 }
 
 /// Why a hold ended.
@@ -152,6 +156,13 @@ pub enum Effect {
         token: Token,
         /// Whether the token changed.
         is_raised: bool,
+    },
+    /// A hold got another mode and a new token.
+    Changed {
+        /// The lock that the hold belongs to.
+        lock: LockId,
+        /// The new token of the hold.
+        token: Token,
     },
     /// The owner lost the lock, but the key stays locked during the cooldown.
     Cooling {
@@ -209,6 +220,7 @@ impl Effect {
         match self {
             Self::Granted { lock, .. }
             | Self::Extended { lock, .. }
+            | Self::Changed { lock, .. }
             | Self::Cooling { lock, .. }
             | Self::Merged { lock, .. }
             | Self::Ended { lock, .. } => Some(*lock),

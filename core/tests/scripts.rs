@@ -7,8 +7,8 @@
 mod support;
 
 use redis_lock_core::{
-    Acquire, BootTime, Bytes, ClientId, Effect, EndReason, Event, Extend, Hold, HoldSpec, KeyRef,
-    Millis, Mode, Now, Refusal, Release, Reply, Settings, Stage, Terms, Token, Unavailable,
+    Acquire, BootTime, Bytes, Change, ClientId, Effect, EndReason, Event, Extend, Hold, HoldSpec,
+    KeyRef, Millis, Mode, Now, Refusal, Release, Reply, Settings, Stage, Terms, Token, Unavailable,
     Unconfirmed, Wait, WallTime,
 };
 use std::collections::BTreeSet;
@@ -273,6 +273,11 @@ impl Scene {
         let time = |name: &str| option(name).map(|it| Millis::new(number(it)));
         let owner = rest.first().map_or(&b""[..], |owner| owner.as_bytes());
         let ttl = Millis::new(rest.get(1).and_then(|ttl| ttl.parse().ok()).unwrap_or(0));
+        let mode = match (option("SHARED"), option("LIMIT")) {
+            (Some(_), _) => Mode::SHARED,
+            (_, Some(limit)) => Mode::limit(number(limit)).expect("it is in range"),
+            _ => Mode::EXCLUSIVE,
+        };
         let event = match name {
             "ACQUIRE" => Event::Acquire(Acquire {
                 client: Some(client),
@@ -282,11 +287,7 @@ impl Scene {
                     ttl,
                     terms: Terms {
                         cooldown: time("COOLDOWN").unwrap_or_default(),
-                        mode: match (option("SHARED"), option("LIMIT")) {
-                            (Some(_), _) => Mode::SHARED,
-                            (_, Some(limit)) => Mode::limit(number(limit)).expect("it is in range"),
-                            _ => Mode::EXCLUSIVE,
-                        },
+                        mode,
                         session: option("SESSION").map(|_| client),
                         ..Terms::USUAL
                     },
@@ -309,6 +310,10 @@ impl Scene {
                 let (client, is_exact) = (Some(client), option("EXACT").is_some());
                 let (token, raise) = (token("TOKEN"), token("RAISE"));
                 Event::Extend(Extend { client, keys: &keys, owner, ttl, token, is_exact, raise })
+            }
+            "CHANGE" => {
+                let token = Token::new(number(rest[1])).expect("it is in range");
+                Event::Change(Change { client: Some(client), at: keys[0], owner, token, mode })
             }
             "FENCE" => {
                 let (engine, now) = (&self.master.engine, self.now.boot);
@@ -336,7 +341,7 @@ impl Scene {
                     let hold = self.master.engine.hold(*lock, *token).expect("it is held");
                     format!("{key}: granted to {}", described(hold))
                 }
-                Effect::Extended { lock, token, .. } => {
+                Effect::Extended { lock, token, .. } | Effect::Changed { lock, token } => {
                     let hold = self.master.engine.hold(*lock, *token).expect("it is held");
                     format!("{key}: held by {}", described(hold))
                 }
@@ -458,6 +463,8 @@ fn error(refusal: &Refusal) -> String {
             "unconfirmed, the shorter lease counts".into()
         }
         Refusal::Unconfirmed(Unconfirmed::Token) => "unconfirmed, ask again for the token".into(),
+        Refusal::Unconfirmed(Unconfirmed::Mode) => "unconfirmed, the weaker mode counts".into(),
+        Refusal::Stale(_) => "the token is stale".into(),
         Refusal::CannotWait => "it cannot wait for a replica".into(),
         Refusal::Unavailable(Unavailable::WrongType) => "the key is no lock".into(),
         Refusal::Unavailable(Unavailable::Moved) => "the key moved to another server".into(),

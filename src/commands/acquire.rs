@@ -1,6 +1,6 @@
 //! `LOCK.ACQUIRE` and `LOCK.MACQUIRE`
 
-use super::arguments::{Arguments, KEY, KEYS, NOTIFY, NUMKEYS, OWNER, TTL};
+use super::arguments::{Arguments, KEY, KEYS, MODE, NOTIFY, NUMKEYS, OWNER, TTL};
 use super::dispatch::{self, Target, check_channel, have_one_slot};
 use crate::error::Error;
 use crate::server::api::OwnedName;
@@ -47,14 +47,6 @@ const WAIT: Arg = Arg::new(
 )
 .optional();
 const SESSION: Arg = Arg::option(c"SESSION", c"session", ArgKind::Flag);
-const MODE: Arg = Arg::new(
-    c"mode",
-    ArgKind::OneOf(&[
-        Arg::choice(c"SHARED", c"shared", ArgKind::Flag),
-        Arg::choice(c"LIMIT", c"limit", ArgKind::Integer).shown_as(c"n"),
-    ]),
-)
-.optional();
 const COOLDOWN: Arg = Arg::option(c"COOLDOWN", c"cooldown-ms", ArgKind::Integer).shown_as(c"ms");
 const RAISE: Arg = Arg::option(c"RAISE", c"raise", ArgKind::Integer).shown_as(c"token");
 

@@ -21,6 +21,14 @@ pub const OWNER: Arg = Arg::new(c"owner", ArgKind::String);
 pub const TTL: Arg = Arg::new(c"ttl-ms", ArgKind::Integer);
 pub const NOTIFY: Arg = Arg::option(c"NOTIFY", c"channel", ArgKind::String);
 pub const TOKEN: Arg = Arg::option(c"TOKEN", c"token", ArgKind::Integer);
+pub const MODE: Arg = Arg::new(
+    c"mode",
+    ArgKind::OneOf(&[
+        Arg::choice(c"SHARED", c"shared", ArgKind::Flag),
+        Arg::choice(c"LIMIT", c"limit", ArgKind::Integer).shown_as(c"n"),
+    ]),
+)
+.optional();
 pub const COUNT: Arg = Arg::option(c"COUNT", c"count", ArgKind::Integer).shown_as(c"n");
 
 const MAX_OPTION: usize = 16;

@@ -5,6 +5,7 @@
 
 mod acquire;
 mod arguments;
+mod change;
 mod dispatch;
 mod extend;
 mod fence;

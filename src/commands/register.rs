@@ -1,8 +1,8 @@
 //! Registers all commands with their documentation and ACL categories, and implements LOCK.HELP.
 
 use super::{
-    acquire, arguments::usage_of_arg, dispatch::in_one_slot, extend, fence, guard, info, internal,
-    list, permission, release,
+    acquire, arguments::usage_of_arg, change, dispatch::in_one_slot, extend, fence, guard, info,
+    internal, list, permission, release,
 };
 use crate::server::command::{Categories, Command, Handler, Keys, add_category};
 use crate::server::{Context, Name, Reply};
@@ -24,10 +24,11 @@ const HELP: Command = Command {
 type Entry = (&'static Command, Handler);
 
 /// The commands for clients, in the order in which LOCK.HELP lists them.
-const COMMANDS: [Entry; 11] = [
+const COMMANDS: [Entry; 12] = [
     (&acquire::COMMAND, Handler::new(acquire::run)),
     (&release::COMMAND, Handler::new(release::run)),
     (&extend::COMMAND, Handler::new(extend::run)),
+    (&change::COMMAND, Handler::new(change::run)),
     (&fence::COMMAND, Handler::new(fence::run)),
     (&guard::COMMAND, Handler::new(guard::run)),
     (&acquire::COMMAND_FOR_SEVERAL, Handler::new(in_one_slot(acquire::run_for_several))),

@@ -6,7 +6,7 @@ use redis::Value;
 use std::collections::BTreeSet;
 
 /// The name, arity, flags, key access and ACL categories of each command.
-const COMMANDS: [(&str, i64, &str, &str, &str); 11] = [
+const COMMANDS: [(&str, i64, &str, &str, &str); 12] = [
     (
         "lock.acquire",
         -4,
@@ -16,6 +16,7 @@ const COMMANDS: [(&str, i64, &str, &str, &str); 11] = [
     ),
     ("lock.release", -3, "fast module write", "RW delete", "@fast @write"),
     ("lock.extend", -4, "fast module write", "RW access update", "@fast @write"),
+    ("lock.change", -4, "fast module write", "RW access update", "@fast @write"),
     ("lock.fence", -2, "fast module readonly", "RO access", "@fast @read"),
     ("lock.guard", -4, "module write", "RO access", "@slow @write"),
     (

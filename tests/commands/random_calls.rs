@@ -4,10 +4,11 @@
 use crate::support::resp::{Wire, command};
 use crate::support::{Server, cluster, random};
 
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "LOCK.ACQUIRE",
     "LOCK.RELEASE",
     "LOCK.EXTEND",
+    "LOCK.CHANGE",
     "LOCK.MACQUIRE",
     "LOCK.MRELEASE",
     "LOCK.MEXTEND",

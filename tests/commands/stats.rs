@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 32] = [
+const FIELDS: [&str; 33] = [
     "locks",
     "waiters",
     "queued",
@@ -15,6 +15,7 @@ const FIELDS: [&str; 32] = [
     "refused_waits",
     "releases",
     "extends",
+    "mode_changes",
     "expired_leases",
     "session_ends",
     "forced_breaks",

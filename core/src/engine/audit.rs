@@ -45,7 +45,7 @@ impl Engine {
             let is_true = match refusal {
                 None => !matches!(reply, Reply::Refused(_)) || old == new,
                 Some(Unconfirmed::ExactLease) => old.token == new.token,
-                Some(Unconfirmed::Token) => old.until <= new.until,
+                Some(Unconfirmed::Token | Unconfirmed::Mode) => old.until <= new.until,
                 Some(_) => old.token == new.token && old.until <= new.until,
             };
             assert!(is_true, "{reply:?} or {refusal:?} is false: {old:?} became {new:?}");

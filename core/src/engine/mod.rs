@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `step` | passes an event to one of the files below; `audit` checks the result |
-//! | `acquire`, `extend`, `release` | the commands |
+//! | `acquire`, `change`, `extend`, `release` | the commands |
 //! | `roles`, `recover` | start, promotion and demotion; questions, answers and notes |
 //! | `background` | expiry and deleted keys |
 //! | `wait`, `hand_over` | the way into a wait queue and out of it; the grant to the next waiter |
@@ -13,6 +13,7 @@
 mod acquire;
 mod audit;
 mod background;
+mod change;
 mod extend;
 mod hand_over;
 pub(crate) mod info;

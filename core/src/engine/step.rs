@@ -21,6 +21,7 @@ impl Engine {
         match *event {
             Event::Acquire(ref it) => return self.acquire(now, it).unwrap_or_else(Reply::Refused),
             Event::Extend(ref it) => return self.extend(now, it).unwrap_or_else(Reply::Refused),
+            Event::Change(ref it) => return self.change(now, it).unwrap_or_else(Reply::Refused),
             Event::Release(ref it) => return self.release(now, it),
             Event::Expire(max) => self.expire(now, max),
             Event::GrantNext(keys) => self.grant_next(now, keys),

@@ -3,19 +3,15 @@
 use crate::support::{naive::Naive, server::Key};
 use crate::{KEYS, OWNERS, State, World};
 use redis_lock_core::{
-    Acquire, ClientId, Event, Extend, HoldSpec, KeyRef, Mode, Refusal, Release, Reply, Terms,
-    Token, Tokens, Wait,
+    Acquire, Bytes, Change, ClientId, Effect, Event, Extend, HoldSpec, KeyRef, Mode, Refusal,
+    Release, Reply, Terms, Token, Tokens, Wait,
 };
 
 impl World {
     pub fn acquire(&mut self) {
         let Some(id) = self.idle_client() else { return };
         let (db, names, owner) = self.target();
-        let mode = match self.random.u32(0..10) {
-            0..6 => Mode::EXCLUSIVE,
-            6..8 => Mode::SHARED,
-            _ => Mode::limit(self.random.u64(1..4)).expect("it is in range"),
-        };
+        let mode = self.mode();
         let spec = HoldSpec {
             ttl: self.time(),
             terms: Terms {
@@ -61,6 +57,14 @@ impl World {
                 break;
             }
             first = Some(reply);
+        }
+    }
+
+    fn mode(&mut self) -> Mode {
+        match self.random.u32(0..10) {
+            0..6 => Mode::EXCLUSIVE,
+            6..8 => Mode::SHARED,
+            _ => Mode::limit(self.random.u64(1..4)).expect("it is in range"),
         }
     }
 
@@ -121,6 +125,36 @@ impl World {
             false => naive.raise(&full(db, &names)[0], owner, ttl, token),
         });
         self.compare(&effects);
+    }
+
+    pub fn change(&mut self) {
+        let Some(client) = self.idle_client().map(|id| self.can_wait().then_some(id)) else {
+            return;
+        };
+        let (mut key, mut owner, mut token) = (self.key(), self.owner().into(), self.token());
+        if let Some(hold) = self.random.choice(&self.naive.holds) {
+            key = hold.key.clone();
+            owner = if self.random.u32(0..8) == 0 { owner } else { hold.owner.clone() };
+            token = if self.random.u32(0..4) == 0 { token } else { hold.token };
+        }
+        let (mode, owner): (_, &Bytes) = (self.mode(), &owner);
+        let mut first = None;
+        for _ in 0..self.random.u32(1..=2) {
+            let at = self.master.at(key.0, &key.1);
+            let event = Event::Change(Change { client, at, owner, token, mode });
+            let (reply, effects) = self.master.step(self.now, event);
+            self.log(&(event, &reply, &effects));
+            self.prepare(&effects);
+            self.expect(client, &reply, |naive| naive.change_mode(&key, owner, token, mode));
+            self.compare(&effects);
+            assert!(first.is_none_or(|first| first == reply), "same-answer: {reply:?}");
+            // After SWAPDB, the owner can also be a waiter, whose grant replaces the hold.
+            let is_replaced = effects.iter().any(|it| matches!(it.1, Effect::Ended { .. }));
+            if !matches!(reply, Reply::Token(_)) || is_replaced {
+                break;
+            }
+            first = Some(reply);
+        }
     }
 
     /// Returns random keys and an owner, or those of a hold, so that owners often come back.

@@ -50,9 +50,10 @@ fn a_deadlock_is_reported_only_if_there_is_one() {
         world.settings = Settings::default();
         let _ = world.master.step(world.now, Event::Configure(world.settings));
         for _ in 0..STEPS {
-            match world.random.u32(0..10) {
+            match world.random.u32(0..11) {
                 0..8 => world.acquire(),
                 8 => world.release(),
+                9 => world.change(),
                 _ => world.work(),
             }
         }
@@ -186,7 +187,8 @@ impl World {
             1_175.. => self.master.is_paused = false,
             // A pause holds up all writes, but no time-outs, reports or disconnects.
             0..800 | 910..950 if self.master.is_paused => self.time_out(),
-            0..350 => self.acquire(),
+            0..310 => self.acquire(),
+            310..350 => self.change(),
             350..470 => self.release(),
             470..550 => self.extend(),
             550..580 => self.raise(),
@@ -280,7 +282,7 @@ impl World {
             self.naive.granted
         );
         for (key, effect) in effects {
-            if let Effect::Granted { token, .. } = effect {
+            if let Effect::Granted { token, .. } | Effect::Changed { token, .. } = effect {
                 self.naive.granted.push((key.clone().expect("a key is named"), *token));
             }
         }

@@ -146,6 +146,7 @@ impl Server {
         match effect {
             Effect::Granted { lock, token, .. }
             | Effect::Extended { lock, token, .. }
+            | Effect::Changed { lock, token }
             | Effect::Merged { lock, token }
             | Effect::Cooling { lock, token, .. } => {
                 // An event can grant or extend a hold, and then end the same hold.

@@ -3,6 +3,7 @@
 //!
 //! The reference model issues no tokens itself, but checks that the engine's tokens increase.
 
+mod change;
 mod deadlock;
 mod replies;
 
@@ -160,6 +161,16 @@ impl Naive {
         }
     }
 
+    /// Returns the next token that the engine has issued for a key in this step.
+    fn new_token(&mut self, key: &Key, owner: &[u8]) -> Token {
+        let granted = self.granted.iter().position(|(granted, _)| granted == key);
+        let granted = granted.unwrap_or_else(|| panic!("{key:?} was not granted to {owner:?}"));
+        let token = self.granted.remove(granted).1;
+        let before = self.largest.insert(key.clone(), token);
+        assert!(before < Some(token), "tokens-rise: {before:?} is followed by {token:?}");
+        token
+    }
+
     fn grant(
         &mut self,
         keys: &[Key],
@@ -173,11 +184,7 @@ impl Naive {
             if let Some(before) = self.live(key, owner) {
                 self.holds.remove(before);
             }
-            let granted = self.granted.iter().position(|(granted, _)| granted == key);
-            let granted = granted.unwrap_or_else(|| panic!("{key:?} was not granted to {owner:?}"));
-            let token = self.granted.remove(granted).1;
-            let before = self.largest.insert(key.clone(), token);
-            assert!(before < Some(token), "tokens-rise: {before:?} is followed by {token:?}");
+            let token = self.new_token(key, owner);
             assert!(raise <= Some(token), "the proposal {raise:?} was ignored: {token:?}");
             tokens.push(token);
             self.holds.push(Hold {

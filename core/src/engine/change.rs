@@ -1,0 +1,62 @@
+//! LOCK.CHANGE.
+//!
+//! Each mode of a hold has its own token. So a token names one mode on every server, and notes and
+//! late requests cannot confuse two modes. A change is never taken back, not even if its reply is
+//! refused or lost, because other owners may have joined the lock since.
+
+use super::state::Engine;
+use crate::event::Change;
+use crate::failover::quarantine::Act;
+use crate::locks::hold::Terms;
+use crate::locks::table::KeyRef;
+use crate::output::{Effect, Outcome, Refusal, Reply, Unconfirmed};
+use crate::time::Now;
+
+impl Engine {
+    pub(super) fn change(&mut self, now: Now, request: &Change<'_>) -> Outcome {
+        let request = Change { client: self.confirming(request.client)?, ..*request };
+        let mut at = request.at;
+        self.settle(now, &mut at);
+        let reply = self.try_change(now, &at, &request);
+        self.finish(now, std::slice::from_mut(&mut at), None);
+        reply
+    }
+
+    fn try_change(&mut self, now: Now, at: &KeyRef<'_>, request: &Change<'_>) -> Outcome {
+        let &Change { client, owner, token, mode, .. } = request;
+        let find = |id| Some((id, self.locks.get(id)?.find_live(now.boot, owner)?));
+        let (lock, index) = at.lock.and_then(find).ok_or(Refusal::Stale(token))?;
+        let holds = self.locks.holds(at);
+        let mut hold = holds[index].clone();
+        let is_repeat = hold.mode() == mode && hold.token >= token;
+        if !is_repeat && hold.token != token {
+            return Err(Refusal::Stale(token));
+        }
+        if holds.len() > usize::from(mode.holders()) {
+            return Ok(Reply::Nil);
+        }
+        // A repeat needs this check too, because another master may have let other owners join.
+        self.may(now, Act::Try)?;
+        // Another master may have extended this hold under its earlier token. That lease is now a
+        // cooling hold from a note, and the owner counts on the new mode until it ends.
+        let own = holds.iter().filter(|it| it.owner == hold.owner);
+        hold.until = own.map(|it| it.until).fold(hold.until, Ord::max);
+        // The owner knows of the hold, so a lost reply to ACQUIRE no longer ends it.
+        let known = (lock, hold.token);
+        let effect = if is_repeat {
+            // A replica reports its offset at once only if it receives a change.
+            Effect::Extended { lock, token: hold.token, is_raised: false }
+        } else {
+            let clock = self.role.token_clock(now, &self.settings);
+            let token = self.tokens.issue([at.key].into_iter(), clock, None);
+            hold.token = token.ok_or(Refusal::NoTokens)?;
+            hold.set_terms(Terms { mode, ..*hold.terms() });
+            Effect::Changed { lock, token: hold.token }
+        };
+        let reply = Reply::Token(hold.token);
+        self.connections.undelivered.forget(known);
+        self.locks.replace(at, index, hold);
+        self.out.emit(at, effect);
+        Ok(self.withhold(now, client, Default::default, reply, Unconfirmed::Mode))
+    }
+}
