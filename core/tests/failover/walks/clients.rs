@@ -58,6 +58,16 @@ impl Clients {
         }
     }
 
+    /// An owner that sends CHANGE counts on the weaker of both modes. Returns the end of its lease.
+    pub fn begin_change(&mut self, owner: usize, keys: &Range<usize>, mode: Mode) -> u64 {
+        let open = self.connections.iter_mut().map(|it| &mut it.claim);
+        for claim in open.chain(&mut self.claims).filter(|it| it.concerns(owner, keys)) {
+            claim.mode = claim.mode.max(mode);
+        }
+        let claims = self.claims.iter().filter(|it| it.concerns(owner, keys));
+        claims.map(|it| it.until_ms).max().unwrap_or(0)
+    }
+
     pub fn add(&mut self, ms: u64, claim: Claim) {
         let keys = claim.keys.clone();
         self.told += 1;

@@ -3,7 +3,8 @@
 use super::clients::{Claim, Connection, OWNERS};
 use super::group::Group;
 use redis_lock_core::{
-    Acquire, ClientId, Event, Extend, HoldSpec, KeyRef, Millis, Mode, Release, Reply, Terms, Wait,
+    Acquire, Change, ClientId, Event, Extend, HoldSpec, KeyRef, Millis, Mode, Release, Reply,
+    Terms, Wait,
 };
 use std::ops::Range;
 
@@ -17,7 +18,7 @@ impl Group {
         let first = self.random.usize(..names.len());
         let mut keys = first..names.len().min(first + 1 + usize::from(self.random.u8(..6) == 0));
         let mut owner = self.random.usize(..OWNERS);
-        let kind = self.random.u8(..12);
+        let kind = self.random.u8(..15);
         // Most renewals and releases come from an owner that has made a request before.
         if let Some(it) = self.random.choice(&self.clients.connections).filter(|_| kind > 4) {
             (owner, keys) = (it.claim.owner, it.claim.keys.clone());
@@ -27,6 +28,7 @@ impl Group {
         match kind {
             0..=7 => self.acquire(id, owner, keys, &at),
             8..=10 => self.extend(id, owner, keys, &at),
+            11..=13 => self.change(id, owner, keys.start..keys.start + 1, at[0]),
             _ => {
                 self.log(format_args!("{owner} releases {keys:?} on {id}"));
                 self.clients.count_on_at_most(owner, &keys, 0);
@@ -54,11 +56,16 @@ impl Group {
         self.clients.connections.last_mut().expect("it was just added")
     }
 
+    /// Returns one of `choices` modes, of which all but two are exclusive.
+    fn mode(&mut self, choices: usize) -> Mode {
+        let modes = [Mode::SHARED, Mode::limit(2).expect("it is in range")];
+        modes.get(self.random.usize(..choices)).copied().unwrap_or(Mode::EXCLUSIVE)
+    }
+
     fn acquire(&mut self, id: usize, owner: usize, keys: Range<usize>, at: &[KeyRef<'_>]) {
         // All requests of an owner have one ttl, because a waiter gets the ttl of its latest one.
         let ttl = self.plan.ttls[owner];
-        let modes = [Mode::SHARED, Mode::limit(2).expect("it is in range")];
-        let mode = modes.get(self.random.usize(..6)).copied().unwrap_or(Mode::EXCLUSIVE);
+        let mode = self.mode(6);
         let cooldown = Millis::new(if self.random.u8(..6) == 0 { 700 } else { 0 });
         let (how, is_session) = (self.random.u8(..6), self.random.u8(..6) == 0);
         let deadline = self.now(id).boot.after(Millis::new(self.random.u64(..5_000)));
@@ -97,6 +104,20 @@ impl Group {
         let request =
             Extend { client: Some(client), keys: at, owner: name, ttl, token, is_exact, raise };
         self.send(id, client, Event::Extend(request));
+    }
+
+    /// Uses the token that this master has, so that it also sends what a repeat would achieve.
+    fn change(&mut self, id: usize, owner: usize, keys: Range<usize>, at: KeyRef<'_>) {
+        let name = &[b'0' + owner as u8];
+        let (engine, now) = (&self.nodes[id].server.engine, self.now(id).boot);
+        let hold = at.lock.and_then(|lock| engine.lock(lock)?.live_hold(now, name));
+        let Some(token) = hold.map(|hold| hold.token) else { return };
+        let mode = self.mode(3);
+        let until_ms = self.clients.begin_change(owner, &keys, mode);
+        self.log(format_args!("{owner} changes {keys:?} on {id}: {token:?} to {mode:?}"));
+        let client = self.open(id, Claim { owner, keys, mode, until_ms }).client;
+        let request = Change { client: Some(client), at, owner: name, token, mode };
+        self.send(id, client, Event::Change(request));
     }
 
     fn send(&mut self, id: usize, client: ClientId, event: Event<'_>) {

@@ -5,6 +5,8 @@
 //! The model checker stores each state as a list of steps. To inspect a state, the test replays the
 //! list of steps on two new servers with the real engine.
 
+mod changes;
+#[path = "../support/mod.rs"]
 mod support;
 
 use redis_lock_core::{
@@ -314,18 +316,18 @@ struct HolderModel {
 /// A list of steps, and the state of the two simulated servers after the last step. If several
 /// lists of steps lead to the same state, the model checker continues with only one of them.
 #[derive(Clone, Debug)]
-struct Known {
-    history: Vec<Turn>,
-    view: View,
+struct Known<T = Turn, V = View> {
+    history: Vec<T>,
+    view: V,
 }
 
-impl PartialEq for Known {
+impl<T, V: PartialEq> PartialEq for Known<T, V> {
     fn eq(&self, other: &Self) -> bool {
         self.view == other.view
     }
 }
 
-impl std::hash::Hash for Known {
+impl<T, V: std::hash::Hash> std::hash::Hash for Known<T, V> {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.view.hash(state);
     }
