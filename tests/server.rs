@@ -6,6 +6,7 @@
 #[allow(dead_code, unused_imports, reason = "other test programs use the rest of it")]
 mod support;
 
+mod change;
 mod cluster;
 mod commands;
 mod confirmed;

@@ -3,7 +3,8 @@
 use crate::support::{Server, Transcript, Version};
 
 const READS: [&str; 3] = ["LOCK.FENCE {k}", "LOCK.FENCE {k} 5", "LOCK.INFO {k}"];
-const UPDATES: [&str; 4] = [
+const UPDATES: [&str; 5] = [
+    "LOCK.CHANGE {k} alice 5 SHARED",
     "LOCK.ACQUIRE {k} alice 60000",
     "LOCK.ACQUIRE {k} alice 60000 BLOCK 5 SHARED",
     "LOCK.EXTEND {k} alice 60000",

@@ -2,6 +2,7 @@
 //! master grants locks as soon as it has heard from two servers that have forgotten nothing.
 
 mod answers;
+mod change;
 mod channel;
 mod doubt;
 mod filter;

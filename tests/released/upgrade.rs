@@ -2,6 +2,7 @@
 //! upgrade loses nothing, and can be undone. `make test-upgrade` runs these tests.
 
 use super::kinds::{describe, fill};
+use crate::change::copies::{change_all, holds};
 use crate::commands::documented::module_version;
 use crate::support::eventually::within;
 use crate::support::{Client, Release, Server, catch_up, eventually};
@@ -71,6 +72,8 @@ for_each_release! {
     #[ignore = "needs the git history: make test-upgrade"]
     a_new_master_with_a_released_replica_loses_nothing,
     #[ignore = "needs the git history: make test-upgrade"]
+    a_released_server_follows_changes_of_mode_and_loads_them,
+    #[ignore = "needs the git history: make test-upgrade"]
     module_list_tells_this_build_from_a_released_one,
 }
 
@@ -80,6 +83,24 @@ fn an_upgrade_and_the_way_back_lose_nothing(release: Release) {
 
 fn a_new_master_with_a_released_replica_loses_nothing(release: Release) {
     check(Server::with(&[SETTING]), Server::with_module(release.module(), &[SETTING]));
+}
+
+/// LOCK.CHANGE is newer than the releases, but its records are not.
+fn a_released_server_follows_changes_of_mode_and_loads_them(release: Release) {
+    let server = Server::start();
+    let mut released =
+        Server::with_module(release.module(), &["appendonly yes", "appendfsync always"]);
+    let (mut master, mut replica) = (server.client(), released.client());
+    replica.say(&format!("REPLICAOF 127.0.0.1 {}", server.port()));
+    eventually("the link is up, and the AOF is on", || {
+        let fields = ["master_link_status", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+        (fields.map(|field| replica.info(field)) == ["up", "0", "0"]).then_some(())
+    });
+    change_all(&mut master);
+    catch_up(&mut master, &mut replica);
+    assert_eq!(holds(&mut replica), holds(&mut master));
+    released.crash();
+    assert_eq!(holds(&mut released.client()), holds(&mut master));
 }
 
 /// `redis-lock doctor` compares these numbers.

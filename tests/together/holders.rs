@@ -115,7 +115,7 @@ fn each_holder_has_its_own_session() {
 }
 
 #[test]
-fn an_owner_cannot_change_its_mode() {
+fn acquire_does_not_change_the_mode_of_a_hold() {
     check(
         "
         LOCK.ACQUIRE k me 60000                         -> t1
