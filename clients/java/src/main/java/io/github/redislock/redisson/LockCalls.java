@@ -58,8 +58,10 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             // The write lock must not free the readers, nor the read lock the writer.
             case "forceUnlock" -> lock.isLocked() && lock.forceUnlock();
             case "newCondition" -> lock.newCondition();
-            case "remainTimeToLive", "remainTimeToLiveAsync" ->
-                throw Proxies.unsupported(method, "Hold.remaining or LOCK.INFO");
+            case "remainTimeToLive" -> {
+ long rest = lock.remaining().toMillis();
+ yield rest > 0 ? rest : -2; // as PTTL replies for a missing key
+}
             case "addListener", "addListenerAsync", "removeListener", "removeListenerAsync" ->
                 throw Proxies.unsupported(method, "Hold.lost");
             default -> throw Proxies.unsupported(method, "the blocking method or Locks.acquireAsync");

@@ -5,6 +5,10 @@ import io.lettuce.core.AbstractRedisClient;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisException;
 import io.lettuce.core.cluster.RedisClusterClient;
+import org.jspecify.annotations.Nullable;
+import org.springframework.data.redis.connection.RedisConfiguration;
+import org.springframework.data.redis.connection.RedisPassword;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 
 /**
@@ -21,15 +25,40 @@ public final class SpringLocks {
      * {@return the locks of the factory's server, sentinels or cluster} They have no shutdown hook, because Spring first
      * lets its requests end, and then closes the bean.
      *
+     * <p>Spring stops a factory before it closes beans, so the locks have a client of their own. They use the factory's
+     * client, and stop with it, only if its settings cannot be read: in a subclass, or if one server was passed to the
+     * constructor as a plain {@code RedisConfiguration}.
+     *
      * @param factory a factory that has started
      * @throws IllegalArgumentException if the factory has a static list of a master and its replicas
      */
     public static Locks of(LettuceConnectionFactory factory) {
+        RedisConfiguration settings = settingsOf(factory);
+        if (settings == null) return onClientOf(factory);
+        var own = new LettuceConnectionFactory(settings, factory.getClientConfiguration());
+        own.start();
+        return onClientOf(own).onClose(own::destroy);
+    }
+
+    private static Locks onClientOf(LettuceConnectionFactory factory) {
         AbstractRedisClient client = factory.getRequiredNativeClient();
-        if (client instanceof RedisClusterClient cluster)
-            return Locks.of(cluster).removeShutdownHook();
-        if (!factory.isRedisSentinelAware()) requireAddress((RedisClient) client);
-        return Locks.of((RedisClient) client).removeShutdownHook();
+        Locks locks = client instanceof RedisClusterClient cluster ? Locks.of(cluster) : Locks.of((RedisClient) client);
+        return locks.removeShutdownHook();
+    }
+
+    private static @Nullable RedisConfiguration settingsOf(LettuceConnectionFactory factory) {
+        if (factory.getClass() != LettuceConnectionFactory.class) return null;
+        if (factory.isClusterAware()) return factory.getClusterConfiguration();
+        if (factory.isRedisSentinelAware()) return factory.getSentinelConfiguration();
+        if (factory.getSocketConfiguration() != null) return factory.getSocketConfiguration();
+        requireAddress((RedisClient) factory.getRequiredNativeClient());
+        // A factory that has other settings returns the defaults here.
+        RedisStandaloneConfiguration server = factory.getStandaloneConfiguration();
+        boolean isUsed = server.getHostName().equals(factory.getHostName())
+                && server.getPort() == factory.getPort()
+                && server.getDatabase() == factory.getDatabase()
+                && server.getPassword().equals(RedisPassword.of(factory.getPassword()));
+        return isUsed ? server : null;
     }
 
     /** A factory does not tell whether it has a static list. Its client then has no address, and cannot connect. */

@@ -91,6 +91,7 @@ class RedissonLocksTest {
                 .get();
         all.forEach(RLock::unlock);
         expectFree();
+        assertEquals(-2, lock.remainTimeToLive());
     }
 
     @Test
@@ -198,6 +199,7 @@ class RedissonLocksTest {
                 both.writeLock())) {
             assertTrue(old.tryLock(30, SECONDS));
             assertFalse(lock.tryLock(10, MILLISECONDS));
+            assertTrue(lock.isLocked());
             old.unlock();
             lock.lock();
             assertTrue(assertThrows(RedisException.class, old::lock).toString().contains("WRONGTYPE"));
@@ -252,7 +254,7 @@ class RedissonLocksTest {
 
     private void expectLease(long seconds, Executable enter) throws Throwable {
         enter.execute();
-        long restMs = (Long) server.holder("k", "ttl-ms");
+        long restMs = other.submit(lock::remainTimeToLive).get();
         assertTrue(restMs <= seconds * 1000 && restMs > (seconds - 10) * 1000, restMs + " ms");
         lock.unlock();
         expectFree();

@@ -43,10 +43,10 @@ class SpringLocksTest {
             settings.setDatabase(3);
             settings.setUsername("app");
             settings.setPassword("secret");
-            server.call("ACL", "SETUSER", "default", "-@all", "+exists", "+select");
-            write(start(settings));
-            server.redis().select(3);
-            assertEquals(1, server.redis().exists("{k}guest"));
+            server.call("ACL", "SETUSER", "default", "-@all");
+            write(start(new LettuceConnectionFactory(settings)));
+            // This constructor hides the settings.
+            write(start(new LettuceConnectionFactory((RedisConfiguration) settings)));
         }
     }
 
@@ -56,40 +56,29 @@ class SpringLocksTest {
                 new Server("cluster-enabled yes", "cluster-port " + Server.freePort(), "cluster-announce-ip " + HOST)) {
             server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
             eventually("the cluster is up", () -> server.redis().clusterInfo().contains("cluster_state:ok"));
-            write(start(new RedisClusterConfiguration(List.of(HOST + ":" + server.port))));
+            write(start(new LettuceConnectionFactory(new RedisClusterConfiguration(List.of(HOST + ":" + server.port)))));
         }
     }
 
-    /** Spring stops and starts the contexts of a test suite in this way. Spring Boot supplies the resources. */
+    /** Spring stops the factory before it closes beans, and while a test suite uses another context. */
     @Test
-    void locksOutliveARestartOfAFactoryThatSharesItsResources() throws InterruptedException {
-        ClientResources resources = ClientResources.create();
+    void locksOutliveTheFactory() throws InterruptedException {
         try (var server = new Server()) {
-            var factory = new LettuceConnectionFactory(
-                    new RedisStandaloneConfiguration(HOST, server.port),
-                    LettuceClientConfiguration.builder()
-                            .clientResources(resources)
-                            .build());
-            factory.start();
+            LettuceConnectionFactory factory = start(new LettuceConnectionFactory(HOST, server.port));
             try (Locks locks = SpringLocks.of(factory)) {
-                locks.acquire("k").close();
                 factory.stop();
-                factory.start();
                 try (Hold hold = locks.acquire("k")) {
                     assertEquals(hold.token(), server.holder("k", "token"));
                 }
-            } finally {
-                factory.destroy();
             }
-        } finally {
-            resources.shutdown();
+            eventually("only the test is connected", () -> server.redis().clientList().lines().count() == 1);
         }
     }
 
     @Test
     void aStaticListOfServersIsRefused() {
         try (var server = new Server()) {
-            LettuceConnectionFactory factory = start(new RedisStaticMasterReplicaConfiguration(HOST, server.port));
+            LettuceConnectionFactory factory = start(new LettuceConnectionFactory(new RedisStaticMasterReplicaConfiguration(HOST, server.port)));
             String text = assertThrows(IllegalArgumentException.class, () -> SpringLocks.of(factory))
                     .toString();
             assertTrue(text.contains("Locks.connect"), text);
@@ -102,7 +91,7 @@ class SpringLocksTest {
             var settings = new RedisStandaloneConfiguration(HOST, server.port);
             settings.setUsername("app");
             settings.setPassword("wrong");
-            try (Locks locks = SpringLocks.of(start(settings))) {
+            try (Locks locks = SpringLocks.of(start(new LettuceConnectionFactory(settings)))) {
                 String text = assertThrows(LockException.class, () -> locks.acquire("k"))
                         .toString();
                 assertTrue(text.contains("WRONGPASS"), text);
@@ -110,8 +99,7 @@ class SpringLocksTest {
         }
     }
 
-    private LettuceConnectionFactory start(RedisConfiguration settings) {
-        var factory = new LettuceConnectionFactory(settings);
+    private LettuceConnectionFactory start(LettuceConnectionFactory factory) {
         factories.add(factory);
         factory.start();
         return factory;
@@ -123,6 +111,6 @@ class SpringLocksTest {
                 Hold hold = locks.acquire("k")) {
             hold.guard("SET", "{k}guest", "alice");
         }
-        assertEquals("alice", new StringRedisTemplate(factory).opsForValue().get("{k}guest"));
+        assertEquals("alice", new StringRedisTemplate(factory).opsForValue().getAndDelete("{k}guest"));
     }
 }
