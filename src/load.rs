@@ -94,5 +94,9 @@ fn info() -> Vec<(&'static CStr, Field)> {
         (c"gap_left_ms", Field::Number(memory.gap_ms)),
         (c"note_pages", Field::Number(memory.pages.into())),
     ];
-    fields.chain(failover).chain([(c"retirement", Field::Text(retirement::progress()))]).collect()
+    let later = [
+        (c"retirement", Field::Text(retirement::progress())),
+        (c"mode_changes", Field::Number(stats::mode_changes())),
+    ];
+    fields.chain(failover).chain(later).collect()
 }

@@ -89,7 +89,6 @@ pub fn fields() -> Vec<(&'static CStr, u64)> {
             (c"refused_waits", stats.refused_waits),
             (c"releases", stats.releases),
             (c"extends", stats.extends),
-            (c"mode_changes", stats.mode_changes),
             (c"expired_leases", stats.expired_leases),
             (c"session_ends", stats.session_ends),
             (c"forced_breaks", stats.forced_breaks),
@@ -103,6 +102,11 @@ pub fn fields() -> Vec<(&'static CStr, u64)> {
             (c"wait_us_max", stats.waits.max_us),
         ]
     })
+}
+
+/// Returns the number of holds that got another mode.
+pub fn mode_changes() -> u64 {
+    STATS.with(|stats| stats.mode_changes)
 }
 
 /// The number of histogram buckets for each power of two. With eight buckets for each power of two,

@@ -15,7 +15,6 @@ const FIELDS: [&str; 33] = [
     "refused_waits",
     "releases",
     "extends",
-    "mode_changes",
     "expired_leases",
     "session_ends",
     "forced_breaks",
@@ -37,6 +36,7 @@ const FIELDS: [&str; 33] = [
     "gap_left_ms",
     "note_pages",
     "retirement",
+    "mode_changes",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

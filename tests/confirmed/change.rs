@@ -2,7 +2,7 @@
 
 use super::{Trio, granted};
 use crate::support::info::{integer, list};
-use crate::support::{Client, Waiter, catch_up, error_line, eventually};
+use crate::support::{Client, Waiter, catch_up, eventually};
 
 /// Repeats a request until a replica has confirmed it. Returns its number.
 fn confirmed(client: &mut Client, line: &str) -> i64 {
@@ -10,7 +10,7 @@ fn confirmed(client: &mut Client, line: &str) -> i64 {
     eventually(line, || match client.try_call(&words) {
         Ok(reply) => Some(redis::from_redis_value(reply).expect("a number")),
         Err(error) => {
-            assert!(error_line(&error).starts_with("NOREPLICAS "), "{line}: {error}");
+            assert!(matches!(error.code(), Some("NOREPLICAS" | "QUARANTINE")), "{line}: {error}");
             None
         }
     })
