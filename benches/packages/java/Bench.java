@@ -26,7 +26,8 @@ public final class Bench {
     private static final long ROUND_NS = Long.parseLong(System.getenv().getOrDefault("ROUND_MS", "1500")) * MS;
     private static final int PORT = Integer.parseInt(System.getenv("PORT"));
     private static final String SERVER = "redis://127.0.0.1:" + PORT;
-    private static final String CLUSTER = "redis://127.0.0.1:" + System.getenv("CLUSTER_PORTS").split(",")[0];
+    private static final String CLUSTER =
+            "redis://127.0.0.1:" + System.getenv("CLUSTER_PORTS").split(",")[0];
     private static final AtomicInteger HOLDERS = new AtomicInteger();
 
     /** One lock, as each client sees it. An array has a fixed hash code, but Spring's lock has not. */
@@ -81,7 +82,8 @@ public final class Bench {
         var rlock = rival("Redisson `RLock`", () -> redisson(false).getLock("bench:java:rlock"));
         var fair = rival("Redisson's fair lock", () -> redisson(false).getFairLock("bench:java:fair"));
         var spring = rival("Spring `RedisLockRegistry`, `SPIN_LOCK` (its default)", Bench::springLock);
-        var oursInCluster = rival("", () -> Locks.of(RedisClusterClient.create(CLUSTER)).lock("bench:java:ours"));
+        var oursInCluster =
+                rival("", () -> Locks.of(RedisClusterClient.create(CLUSTER)).lock("bench:java:ours"));
         var rlockInCluster = rival("", () -> redisson(true).getLock("bench:java:rlock"));
         List<Rival> rivals = List.of(ours, rlock, fair, spring);
         List<Integer> sizes = List.of(1, 16, 200);
