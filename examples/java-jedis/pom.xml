@@ -43,18 +43,4 @@
       </plugins>
     </pluginManagement>
   </build>
-
-  <profiles>
-    <!-- Only for examples/java-jedis/run-tests, which also tests the Redisson code of docs/MOVING.md. -->
-    <profile>
-      <id>checks</id>
-      <dependencies>
-        <dependency>
-          <groupId>org.redisson</groupId>
-          <artifactId>redisson</artifactId>
-          <version>4.7.0</version>
-        </dependency>
-      </dependencies>
-    </profile>
-  </profiles>
 </project>
