@@ -7,18 +7,20 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import redis
 from servers import ROOT, Server, eventually
 from setups import HOST
+
+import redislock
 
 RECIPES = Path(os.environ.get("RECIPES", ROOT / "docs/RECIPES.md"))
 
@@ -50,23 +52,18 @@ def test_readme(server: Server, number: int) -> None:
     assert server.call("GET", "seat:42:guest") == "alice"
 
 
-def test_recipe_without_the_package(server: Server) -> None:
-    text = RECIPES.read_text().partition("## Wait without a blocked connection")[2]
-    names: dict[str, Any] = {"redis": redis, "threading": threading, "time": time}
-    exec(re.findall(r"```python\n(.*?)```", text, re.DOTALL)[0], names)
-    locks = names["Locks"](redis.Redis(HOST, server.port), "grants")
-    server.call("LOCK.ACQUIRE", "k", "other", 600_000)
-    assert locks.acquire("k", "late", 600_000, 0) is None
-    with ThreadPoolExecutor() as threads:
-        waiter = threads.submit(locks.acquire, "k", "me", 600_000, 30)
-        eventually("the caller waits", lambda: server.waiters("k"))
-        server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
-        server.call("LOCK.RELEASE", "k", "other")
-        eventually("it asks again", lambda: server.client.info("redislock")["redislock_withheld_replies"] >= 2)
-        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
-        assert waiter.result() == server.call("LOCK.FENCE", "k")
-    server.call("DEL", "k")
-    assert server.call("LOCK.ACQUIRE", "k", "late", 600_000) is None, "CANCEL bars the owner that has given up"
+def recipe(heading: str, **names: Any) -> dict[str, Any]:
+    exec(re.findall(r"```python\n(.*?)```", RECIPES.read_text().partition(heading)[2], re.DOTALL)[0], names)
+    return names
+
+
+def test_recipe_charges_once(server: Server) -> None:
+    charge = Mock(return_value="receipt")
+    pay = recipe("## Charge a customer once", charge=charge)["pay"]
+    client = redis.Redis(HOST, server.port, decode_responses=True)
+    with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor() as threads:
+        assert list(threads.map(lambda _: pay(client, locks, 7, 100), range(4))) == ["receipt"] * 4
+    charge.assert_called_once_with(100, idempotency_key="order-7")
 
 
 def test_example(server: Server) -> None:
