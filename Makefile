@@ -141,7 +141,7 @@ fix: ## Format the code and apply the fixes that clippy suggests
 
 test-all: test test-servers test-upgrade test-clients test-program test-model test-faults test-monitoring test-packaging ## Run all tests except test-dist
 
-test-clients: module ## Test the client packages and the examples (CLIENT=go)
+test-clients: module ## Test the client packages and the examples (CLIENT=go, java, node, python or rust)
 	@scripts/clients $(MODULE) $(CLIENT)
 
 test-program: module ## Test the program redis-lock with real processes (2 minutes)
@@ -221,7 +221,7 @@ bench-counter: module ## Compare the web service in examples/go-http with redsyn
 	go build -C benches/counter -o "$(CURDIR)/target/counter-polling"
 	$(BENCH) counter -- $(ARGS) "$$REDIS_SERVER"
 
-bench-packages: module ## Compare the packages with the locks that they replace (3 minutes; CLIENT=go)
+bench-packages: module ## Compare the packages with the locks that they replace (6 minutes; CLIENT=go, java, node or python)
 	@scripts/with-server $(MODULE) benches/packages/run $(MODULE) $(CLIENT)
 
 bench-instructions: module ## Count the instructions of each command with valgrind (5 minutes)
