@@ -1,6 +1,5 @@
 import io.github.redislock.Locks;
 import io.lettuce.core.RedisClient;
-import io.lettuce.core.cluster.RedisClusterClient;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
@@ -82,8 +81,7 @@ public final class Bench {
         var rlock = rival("Redisson `RLock`", () -> redisson(false).getLock("bench:java:rlock"));
         var fair = rival("Redisson's fair lock", () -> redisson(false).getFairLock("bench:java:fair"));
         var spring = rival("Spring `RedisLockRegistry`, `SPIN_LOCK` (its default)", Bench::springLock);
-        var oursInCluster =
-                rival("", () -> Locks.of(RedisClusterClient.create(CLUSTER)).lock("bench:java:ours"));
+        var oursInCluster = rival("", () -> Locks.connectCluster(CLUSTER).lock("bench:java:ours"));
         var rlockInCluster = rival("", () -> redisson(true).getLock("bench:java:rlock"));
         List<Rival> rivals = List.of(ours, rlock, fair, spring);
         List<Integer> sizes = List.of(1, 16, 200);

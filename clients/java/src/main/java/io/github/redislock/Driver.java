@@ -1,5 +1,7 @@
 package io.github.redislock;
 
+import io.lettuce.core.AbstractRedisClient;
+import io.lettuce.core.RedisChannelHandler;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulRedisConnection;
@@ -7,53 +9,75 @@ import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.cluster.models.partitions.RedisClusterNode;
 import java.util.Collections;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
 
 /** Opens connections as the user's client does, and reads its map of the cluster. */
 final class Driver {
-    private final RedisClient client;
-    private final @Nullable RedisClusterClient cluster;
-    private final boolean ownsClient;
+    private static final int SHUTDOWN_MS = 2000;
 
-    private @Nullable String uri;
-    /** Lettuce waits for a minute for a frozen sentinel. So after a try without success, another one comes first. */
-    private final AtomicInteger firstSentinel = new AtomicInteger();
-
-    Driver(String uri) {
-        this(RedisClient.create(RedisURI.create(uri)), null, true);
-        this.uri = uri;
+    /** Blocks until a connection is open. Outside a cluster, the address is empty. */
+    interface Connector {
+        StatefulRedisConnection<String, String> connect(String address, boolean subscribes);
     }
 
-    Driver(RedisClient client) {
-        this(client, null, false);
+    final Connector connector;
+    private final @Nullable RedisClusterClient cluster;
+    private final List<AbstractRedisClient> owned;
+    private final Set<CompletableFuture<?>> closing = ConcurrentHashMap.newKeySet();
+
+    private Driver(@Nullable RedisClusterClient cluster, List<AbstractRedisClient> owned, Connector connector) {
+        this.cluster = cluster;
+        this.owned = owned;
+        this.connector = connector;
+    }
+
+    static Driver of(RedisClient client) {
+        return new Driver(
+                null, List.of(), (address, subscribes) -> subscribes ? client.connectPubSub() : client.connect());
+    }
+
+    static Driver of(String uri) {
+        RedisClient client = RedisClient.create(RedisURI.create(uri));
+        // Lettuce waits for a minute for a frozen sentinel. So after a try without success, another one comes first.
+        var firstSentinel = new AtomicInteger();
+        return new Driver(null, List.of(client), (address, subscribes) -> {
+            RedisURI server = RedisURI.create(uri);
+            int first = firstSentinel.getAndIncrement();
+            Collections.rotate(server.getSentinels(), -first);
+            var connection = connect(client, server, subscribes);
+            firstSentinel.set(first);
+            return connection;
+        });
     }
 
     /** The connections of a cluster client send commands again on other nodes, so a plain client opens ours. */
-    Driver(RedisClusterClient cluster) {
-        this(RedisClient.create(cluster.getResources()), cluster, true);
+    static Driver of(RedisClusterClient cluster, RedisURI anyNode, boolean ownsCluster) {
+        RedisURI settings = RedisURI.builder(anyNode).build();
+        RedisClient client = RedisClient.create(cluster.getResources());
         client.setOptions(cluster.getOptions());
-    }
-
-    private Driver(RedisClient client, @Nullable RedisClusterClient cluster, boolean ownsClient) {
-        this.client = client;
-        this.cluster = cluster;
-        this.ownsClient = ownsClient;
+        return new Driver(cluster, ownsCluster ? List.of(client, cluster) : List.of(client), (address, subscribes) -> {
+            int colon = address.lastIndexOf(':');
+            var node = RedisURI.builder(settings).withHost(address.substring(0, colon));
+            return connect(
+                    client,
+                    node.withPort(Integer.parseInt(address.substring(colon + 1)))
+                            .build(),
+                    subscribes);
+        });
     }
 
     boolean isCluster() {
         return cluster != null;
     }
 
-    boolean isShutDown() {
-        return client.getResources().eventExecutorGroup().isShuttingDown();
-    }
-
     /** Returns the addresses of the cluster's nodes. Blocks until it has succeeded once. */
     List<String> nodes() {
-        return cluster == null
-                ? List.of()
-                : cluster.getPartitions().stream().map(Driver::addressOf).toList();
+        if (cluster == null) return List.of();
+        return cluster.getPartitions().stream().map(Driver::addressOf).toList();
     }
 
     @Nullable
@@ -62,30 +86,22 @@ final class Driver {
         return node == null ? null : addressOf(node);
     }
 
-    /** Blocks until the connection is open. Outside a cluster, it leads to the current master. */
-    StatefulRedisConnection<String, String> connect(String address, boolean subscribes) {
-        if (cluster != null) {
-            int colon = address.lastIndexOf(':');
-            // The URI of each node has the credentials and the TLS settings of the cluster.
-            var node =
-                    RedisURI.builder(cluster.getPartitions().iterator().next().getUri());
-            node.withHost(address.substring(0, colon)).withPort(Integer.parseInt(address.substring(colon + 1)));
-            return connect(node.build(), subscribes);
-        }
-        if (uri == null) return subscribes ? client.connectPubSub() : client.connect();
-        RedisURI server = RedisURI.create(uri);
-        int first = firstSentinel.getAndIncrement();
-        Collections.rotate(server.getSentinels(), -first);
-        var connection = connect(server, subscribes);
-        firstSentinel.set(first);
-        return connection;
+    /** Lettuce logs a warning if a connection is closed twice. */
+    void disconnect(StatefulRedisConnection<String, String> connection) {
+        if (connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed()) return;
+        CompletableFuture<?> closed = connection.closeAsync();
+        closing.add(closed);
+        closed.whenComplete((unused, error) -> closing.remove(closed));
     }
 
+    /** Waits for the connections first, because the shutdown of a client would close them again. */
     void close() {
-        if (ownsClient) Loop.await(client.shutdownAsync(), 2000);
+        Loop.await(CompletableFuture.allOf(closing.toArray(CompletableFuture<?>[]::new)), SHUTDOWN_MS);
+        for (AbstractRedisClient own : owned) Loop.await(own.shutdownAsync(), SHUTDOWN_MS);
     }
 
-    private StatefulRedisConnection<String, String> connect(RedisURI server, boolean subscribes) {
+    private static StatefulRedisConnection<String, String> connect(
+            RedisClient client, RedisURI server, boolean subscribes) {
         return subscribes ? client.connectPubSub(server) : client.connect(server);
     }
 

@@ -143,7 +143,10 @@ final class Lease implements Audience.Listener {
     /** The server has refused the token, or the holder has deleted the key. */
     void onStale() {
         if (!isReleased.get()) lose(GONE, null);
-        loop.run(this::onGone);
+        loop.run(() -> {
+            abandon(GONE);
+            keepAlive();
+        });
     }
 
     @Override
@@ -198,11 +201,10 @@ final class Lease implements Audience.Listener {
         else lose(isFinal ? "its fixed lease has ended" : "its lease has expired", null);
     }
 
-    private void onGone() {
-        if (isReleased.get()) return;
-        lose(GONE, null);
+    /** Ends the extensions, even if the holder was dismissed before. */
+    private void abandon(String reason) {
+        if (!isReleased.get()) lose(reason, null);
         isDismissed = false;
-        keepAlive();
     }
 
     /** Does what is due, and sets the timer for the next step. */
@@ -210,10 +212,7 @@ final class Lease implements Audience.Listener {
         if (isEnding || isReleased.get()) return;
         double now = Loop.now();
         Thread holder = thread;
-        if (holder != null && !holder.isAlive()) {
-            lose("its thread has ended", null);
-            isDismissed = false;
-        }
+        if (holder != null && !holder.isAlive()) abandon("its thread has ended");
         if (!isHeld() && !(isDismissed && now < deadline)) {
             // A lost lock that nobody releases keeps no memory.
             timer.set(Loop.NEVER);
@@ -247,10 +246,12 @@ final class Lease implements Audience.Listener {
                 if (Loop.now() < deadline) deadline = Math.max(deadline, Claim.validUntil(asked, length));
                 isFinal = reachesCap;
                 next = reachesCap && cap == askedCap ? Loop.NEVER : asked + length / 3.0;
+            } else if (claim.link.isClosed(answer)) {
+                abandon("the Redis client is closed");
             } else if (answer.failed() && !answer.is("WRONGTYPE")) {
                 if (!isEnding) claim.link.warn(claim.label(), answer);
             } else if (!isChanging && askedToken == token) {
-                onGone();
+                abandon(GONE);
             }
             nextExtension = Math.min(nextExtension, next);
             if (!answer.failed()) {

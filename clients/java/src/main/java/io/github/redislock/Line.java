@@ -18,7 +18,6 @@ import java.util.Set;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 import java.util.function.Function;
-import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -65,6 +64,7 @@ final class Line {
 
     final double since = Loop.now();
     private final Loop loop;
+    private final Driver driver;
     private final Events events;
     private final Loop.Timer timer;
     private final Set<Call> calls = new LinkedHashSet<>();
@@ -74,12 +74,13 @@ final class Line {
     /** A backlog is no silence, so each answer counts, and not the age of a command. */
     private double silentSince = since;
 
-    Line(Loop loop, Supplier<StatefulRedisConnection<String, String>> connect, double patienceMs, Events events) {
+    Line(Loop loop, Driver driver, String address, boolean subscribes, double patienceMs, Events events) {
         this.loop = loop;
+        this.driver = driver;
         this.events = events;
         this.timer = loop.new Timer(this::check);
         timer.set(since + patienceMs);
-        loop.outside.execute(() -> open(connect));
+        loop.outside.execute(() -> open(address, subscribes));
     }
 
     /** Returns the request for these words. A word is a byte array, or is sent as its text in UTF-8. */
@@ -122,20 +123,20 @@ final class Line {
         if (isClosed) return;
         isClosed = true;
         timer.set(Loop.NEVER);
-        if (connection != null) disconnect(connection);
+        if (connection != null) driver.disconnect(connection);
         leave(true);
         for (Call call : calls) loop.run(() -> call.then.accept(reason));
         calls.clear();
     }
 
-    private void open(Supplier<StatefulRedisConnection<String, String>> connect) {
+    private void open(String address, boolean subscribes) {
         try {
-            var opened = connect.get();
+            var opened = driver.connector.connect(address, subscribes);
             opened.setTimeout(Duration.ZERO); // The user's timeout may be shorter than the wait for a replica.
             opened.addListener(new RedisConnectionStateListener() {
                 @Override
                 public void onRedisDisconnected(RedisChannelHandler<?, ?> handler) {
-                    disconnect(opened); // This cannot wait for the loop, because Lettuce is about to reconnect.
+                    driver.disconnect(opened); // This cannot wait for the loop, because Lettuce is about to reconnect.
                     loop.run(() -> close(Answer.failure("the connection has closed")));
                 }
             });
@@ -147,18 +148,13 @@ final class Line {
 
     private void onOpen(StatefulRedisConnection<String, String> opened) {
         if (isClosed) {
-            disconnect(opened);
+            driver.disconnect(opened);
             return;
         }
         connection = opened;
         silentSince = Loop.now();
         timer.set(silentSince + SILENCE_MS);
         for (Call call : calls) dispatch(opened, call);
-    }
-
-    private static void disconnect(StatefulRedisConnection<String, String> connection) {
-        // Lettuce warns of a second call.
-        if (!(connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed())) connection.closeAsync();
     }
 
     private void dispatch(StatefulRedisConnection<String, String> connection, Call call) {

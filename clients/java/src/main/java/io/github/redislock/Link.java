@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
+import java.util.function.DoubleSupplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -37,6 +38,7 @@ final class Link {
     private final Map<Integer, String> moved = new HashMap<>();
 
     private boolean hasReached;
+    private boolean hasMap;
     private boolean isClosed;
     private String warning = "";
     private double warnedAt;
@@ -50,9 +52,14 @@ final class Link {
         return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : -1;
     }
 
+    /** Whether no command can succeed any more. */
+    boolean isClosed(Answer answer) {
+        return isClosed || answer.isOfDeadClient();
+    }
+
     /** Whether a repeated request may succeed. If the server has never answered, the address is probably wrong. */
     boolean isTemporary(Answer answer) {
-        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed && !driver.isShutDown();
+        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed(answer);
     }
 
     /** Opens the connections to one master, from any thread. */
@@ -82,7 +89,7 @@ final class Link {
 
     /** Sends a command, and follows the redirections of a cluster. */
     void call(int slot, Sender sender, Consumer<Answer> then) {
-        if (slot < 0 || hasReached || isClosed) {
+        if (slot < 0 || hasMap || isClosed) {
             follow(slot, firstAddress(slot), 0, false, sender, then);
             return;
         }
@@ -90,7 +97,7 @@ final class Link {
             try {
                 driver.nodes(); // loads the map of the cluster
                 loop.run(() -> {
-                    hasReached = true;
+                    hasMap = true;
                     call(slot, sender, then);
                 });
             } catch (RuntimeException e) {
@@ -107,9 +114,16 @@ final class Link {
         Loop.LOG.warn("{}: LOCK.EXTEND failed, and is repeated: {}", label, warning);
     }
 
+    /** Blocks until the connections have closed, so it must not run in the loop. */
     void close() {
-        isClosed = true;
-        for (Master master : masters.values()) master.close();
+        var done = new CompletableFuture<Boolean>();
+        loop.run(() -> {
+            isClosed = true;
+            for (Master master : masters.values()) master.close(Answer.failure(CLOSED));
+            done.complete(true);
+        });
+        Loop.await(done, Claim.RELEASE_MS);
+        driver.close();
     }
 
     private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Answer> then) {
@@ -124,10 +138,11 @@ final class Link {
                 if (slot >= 0 && hops > 0 && !asking && !answer.failed()) moved.put(slot, address);
                 then.accept(answer);
             } else if (slot < 0) {
-                then.accept(new Answer(
-                        null,
-                        new RedisCommandExecutionException(
-                                "ERR this server is part of a cluster: use Locks.of with a RedisClusterClient")));
+                then.accept(
+                        new Answer(
+                                null,
+                                new RedisCommandExecutionException(
+                                        "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient")));
             } else {
                 String host = redirection.group(2);
                 String next = (host.isEmpty() ? address.substring(0, address.lastIndexOf(':')) : host) + ":"
@@ -154,8 +169,7 @@ final class Link {
     }
 
     private Master masterAt(String address) {
-        Master.Dialer dialer = (connect, events) ->
-                new Line(loop, connect, hasReached ? Line.SILENCE_MS : FIRST_CONNECTION_MS, events);
-        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, audience, dialer));
+        DoubleSupplier patienceMs = () -> hasReached ? Line.SILENCE_MS : FIRST_CONNECTION_MS;
+        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, audience, patienceMs));
     }
 }

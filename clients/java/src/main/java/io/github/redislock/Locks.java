@@ -1,12 +1,15 @@
 package io.github.redislock;
 
 import io.lettuce.core.RedisClient;
+import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.RedisClusterClient;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -25,6 +28,7 @@ public final class Locks implements AutoCloseable {
     private final Link link;
     private final Requests requests;
     private final Thread hook;
+    private final List<Runnable> afterClose = new CopyOnWriteArrayList<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
 
     @SuppressWarnings("ThreadLocalUsage") // Each Locks has its own holds.
@@ -34,9 +38,9 @@ public final class Locks implements AutoCloseable {
         link = new Link(driver);
         requests = new Requests(link);
         Answer answer = link.warmUp().join();
-        if (answer.error() instanceof IllegalStateException e) {
-            link.loop.run(link::close);
-            throw new IllegalArgumentException("the client cannot connect: " + e.getMessage(), e);
+        if (answer.isOfDeadClient()) {
+            link.close();
+            throw new IllegalArgumentException("the client cannot connect: " + answer.text(), answer.error());
         }
         if (answer.failed()) Loop.LOG.warn("redis-lock has not reached its server: {}", answer.text());
         hook = new Thread(null, this::shutDown, "redis-lock-shutdown", 0, false);
@@ -50,7 +54,7 @@ public final class Locks implements AutoCloseable {
      *     redis-sentinel://host1,host2,host3#main}
      */
     public static Locks connect(String uri) {
-        return new Locks(new Driver(uri));
+        return new Locks(Driver.of(uri));
     }
 
     /**
@@ -60,16 +64,28 @@ public final class Locks implements AutoCloseable {
      * @throws IllegalArgumentException if the client has no URI, or is shut down
      */
     public static Locks of(RedisClient client) {
-        return new Locks(new Driver(Objects.requireNonNull(client, "client")));
+        return new Locks(Driver.of(Objects.requireNonNull(client, "client")));
     }
 
     /**
-     * {@return the locks of a cluster} The package opens its own connections with the settings of the client.
+     * {@return the locks of a cluster}
+     *
+     * @param uris the addresses of some nodes; the first has the credentials and decides on TLS
+     */
+    public static Locks connectCluster(String... uris) {
+        List<RedisURI> nodes = Stream.of(uris).map(RedisURI::create).toList();
+        return new Locks(Driver.of(RedisClusterClient.create(nodes), nodes.get(0), true));
+    }
+
+    /**
+     * {@return the locks of a client's cluster} The package opens its own connections with the client's options.
      *
      * @param client the client of the cluster
+     * @param uri the first URI with which the client was created. It has the credentials and decides on TLS, and Lettuce
+     *     has no public way to read it from the client.
      */
-    public static Locks of(RedisClusterClient client) {
-        return new Locks(new Driver(client));
+    public static Locks of(RedisClusterClient client, RedisURI uri) {
+        return new Locks(Driver.of(client, uri, false));
     }
 
     /**
@@ -180,6 +196,17 @@ public final class Locks implements AutoCloseable {
     }
 
     /**
+     * Runs an action at the end of {@link #close}.
+     *
+     * @param action such as the shutdown of a client that only this object uses
+     * @return this object
+     */
+    public Locks onClose(Runnable action) {
+        afterClose.add(Objects.requireNonNull(action, "action"));
+        return this;
+    }
+
+    /**
      * Ends all waits with an error, and tells all holders that their locks are lost. A lock that is not closed within
      * half a second stays until its lease expires. The connections of the package close, but not your client.
      */
@@ -188,8 +215,8 @@ public final class Locks implements AutoCloseable {
         if (!isClosed.compareAndSet(false, true)) return;
         removeShutdownHook();
         requests.dismiss(Link.CLOSED);
-        link.loop.run(link::close);
-        link.driver.close();
+        link.close();
+        afterClose.forEach(Runnable::run);
     }
 
     private void shutDown() {

@@ -1,12 +1,11 @@
 package io.github.redislock;
 
-import io.lettuce.core.api.StatefulRedisConnection;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
+import java.util.function.DoubleSupplier;
 
 /** The package's connections to one master. Outside a cluster, each new connection looks for the current master. */
 final class Master implements Line.Events {
@@ -27,25 +26,24 @@ final class Master implements Line.Events {
         OTHER
     }
 
-    /** Opens the connections. */
-    interface Dialer {
-        Line open(Supplier<StatefulRedisConnection<String, String>> connect, Line.Events events);
-    }
-
     final String address;
     final Notices notices;
     /** Whether another server may have taken over. */
     boolean isSuspect;
 
     private final Driver driver;
-    private final Dialer dialer;
+    private final Loop loop;
+    /** How long a connection may take to open. */
+    private final DoubleSupplier patienceMs;
+
     private final List<Line> requests = new ArrayList<>();
     private final List<Line> extensions = new ArrayList<>();
 
-    Master(String address, Loop loop, Driver driver, Audience audience, Dialer dialer) {
+    Master(String address, Loop loop, Driver driver, Audience audience, DoubleSupplier patienceMs) {
         this.address = address;
         this.driver = driver;
-        this.dialer = dialer;
+        this.loop = loop;
+        this.patienceMs = patienceMs;
         this.notices = new Notices(address, loop, audience, () -> open(true));
     }
 
@@ -63,9 +61,9 @@ final class Master implements Line.Events {
         first(extensions);
     }
 
-    void close() {
+    void close(Answer reason) {
         notices.stop();
-        for (Line line : lines()) line.retire();
+        for (Line line : lines()) line.close(reason);
     }
 
     @Override
@@ -122,6 +120,6 @@ final class Master implements Line.Events {
     }
 
     private Line open(boolean subscribes) {
-        return dialer.open(() -> driver.connect(address, subscribes), this);
+        return new Line(loop, driver, address, subscribes, patienceMs.getAsDouble(), this);
     }
 }

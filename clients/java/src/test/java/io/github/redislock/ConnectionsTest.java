@@ -14,6 +14,7 @@ import io.lettuce.core.SslOptions;
 import io.lettuce.core.cluster.ClusterClientOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.protocol.ProtocolVersion;
+import io.lettuce.core.resource.ClientResources;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Path;
@@ -119,6 +120,20 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
+    void theShutdownOfTheClientEndsWaitsAndHolds() throws Exception {
+        ClientResources shared = ClientResources.create();
+        closeLater(shared::shutdown);
+        RedisClient client = RedisClient.create(shared, server.uri());
+        Locks own = closeLater(Locks.of(client));
+        Hold hold = own.acquire("k", LONG);
+        var waiter = new Task<>(() -> failureOf(own, "k"));
+        server.expectWaiters("k", 1);
+        client.shutdown();
+        assertTrue(waiter.get(30_000, MILLISECONDS).startsWith("lock k: "));
+        assertTrue(hold.lost().get(30_000, MILLISECONDS).getMessage().contains("the Redis client is closed"));
+    }
+
+    @Test
     void aClientWithResp2AndAShortTimeoutWorksAndStaysOpen() throws Exception {
         RedisClient client = closeLater(RedisClient.create(server.uri() + "?timeout=2s"));
         client.setOptions(
@@ -156,11 +171,12 @@ class ConnectionsTest extends Scene {
         node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
         eventually("the cluster is up", () -> node.redis().clusterInfo().contains("cluster_state:ok"));
         node.redis().configSet("requirepass", "secret");
-        var client = closeLater(RedisClusterClient.create(RedisURI.create("rediss://:secret@127.0.0.1:" + port)));
+        RedisURI uri = RedisURI.create("rediss://:secret@127.0.0.1:" + port);
+        var client = closeLater(RedisClusterClient.create(uri));
         var ssl =
                 SslOptions.builder().trustManager(Path.of(certificate).toFile()).build();
         client.setOptions(ClusterClientOptions.builder().sslOptions(ssl).build());
-        Locks cluster = closeLater(Locks.of(client));
+        Locks cluster = closeLater(Locks.of(client, uri));
         useAllConnections(cluster);
         assertTrue(assertThrows(LockException.class, () -> cluster.acquire(List.of("a", "b"), LONG))
                 .getMessage()

@@ -2,8 +2,6 @@ package io.github.redislock;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import io.lettuce.core.RedisURI;
-import io.lettuce.core.cluster.RedisClusterClient;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.time.Duration;
@@ -51,9 +49,8 @@ final class Worker {
             case "single" -> Locks.connect("redis://" + nodes.get(0));
             case "sentinel" -> Locks.connect("redis-sentinel://" + String.join(",", nodes) + "#main");
             default ->
-                Locks.of(RedisClusterClient.create(nodes.stream()
-                        .map(node -> RedisURI.create("redis://" + node))
-                        .toList()));
+                Locks.connectCluster(
+                        nodes.stream().map(node -> "redis://" + node).toArray(String[]::new));
         };
     }
 
