@@ -4,12 +4,18 @@ import io.github.redislock.Locks;
 import io.lettuce.core.AbstractRedisClient;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisException;
-import io.lettuce.core.cluster.RedisClusterClient;
 import org.jspecify.annotations.Nullable;
 import org.springframework.data.redis.connection.RedisConfiguration;
 import org.springframework.data.redis.connection.RedisPassword;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import io.lettuce.core.RedisURI;
+import io.lettuce.core.cluster.RedisClusterClient;
+import java.util.Objects;
+import java.util.Optional;
+import org.springframework.data.redis.connection.RedisClusterConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.data.redis.connection.lettuce.RedisCredentialsProviderFactory;
 
 /**
  * Makes {@link Locks} from the connection settings of a Spring application.
@@ -42,7 +48,9 @@ public final class SpringLocks {
 
     private static Locks onClientOf(LettuceConnectionFactory factory) {
         AbstractRedisClient client = factory.getRequiredNativeClient();
-        Locks locks = client instanceof RedisClusterClient cluster ? Locks.of(cluster) : Locks.of((RedisClient) client);
+        Locks locks = client instanceof RedisClusterClient cluster
+                ? Locks.of(cluster, nodeOf(factory))
+                : Locks.of((RedisClient) client);
         return locks.removeShutdownHook();
     }
 
@@ -72,5 +80,18 @@ public final class SpringLocks {
         } catch (RedisException e) {
             // The server can come later. Locks logs the cause.
         }
+    }
+
+    /** Returns the settings that the factory has given to each node of its cluster client. The host has no effect. */
+    private static RedisURI nodeOf(LettuceConnectionFactory factory) {
+        RedisClusterConfiguration cluster = Objects.requireNonNull(factory.getClusterConfiguration());
+        LettuceClientConfiguration client = factory.getClientConfiguration();
+        var node = RedisURI.builder().withHost("localhost").withTimeout(client.getCommandTimeout());
+        node.withSsl(client.isUseSsl()).withVerifyPeer(client.getVerifyMode()).withStartTls(client.isStartTls());
+        client.getClientName().ifPresent(node::withClientName);
+        RedisCredentialsProviderFactory credentials =
+                client.getRedisCredentialsProviderFactory().orElse(new RedisCredentialsProviderFactory() {});
+        Optional.ofNullable(credentials.createCredentialsProvider(cluster)).ifPresent(node::withAuthentication);
+        return node.build();
     }
 }

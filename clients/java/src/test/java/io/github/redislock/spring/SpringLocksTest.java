@@ -56,7 +56,12 @@ class SpringLocksTest {
                 new Server("cluster-enabled yes", "cluster-port " + Server.freePort(), "cluster-announce-ip " + HOST)) {
             server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
             eventually("the cluster is up", () -> server.redis().clusterInfo().contains("cluster_state:ok"));
-            write(start(new LettuceConnectionFactory(new RedisClusterConfiguration(List.of(HOST + ":" + server.port)))));
+            server.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all");
+server.call("ACL", "SETUSER", "default", "-@all");
+var settings = new RedisClusterConfiguration(List.of(HOST + ":" + server.port));
+settings.setUsername("app");
+settings.setPassword("secret");
+write(start(new LettuceConnectionFactory(settings)));
         }
     }
 
