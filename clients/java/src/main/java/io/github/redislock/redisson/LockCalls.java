@@ -59,9 +59,9 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             case "forceUnlock" -> lock.isLocked() && lock.forceUnlock();
             case "newCondition" -> lock.newCondition();
             case "remainTimeToLive" -> {
- long rest = lock.remaining().toMillis();
- yield rest > 0 ? rest : -2; // as PTTL replies for a missing key
-}
+                long rest = lock.remaining().toMillis();
+                yield rest > 0 ? rest : -2; // as PTTL replies for a missing key
+            }
             case "addListener", "addListenerAsync", "removeListener", "removeListenerAsync" ->
                 throw Proxies.unsupported(method, "Hold.lost");
             default -> throw Proxies.unsupported(method, "the blocking method or Locks.acquireAsync");

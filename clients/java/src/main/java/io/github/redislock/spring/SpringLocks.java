@@ -4,15 +4,15 @@ import io.github.redislock.Locks;
 import io.lettuce.core.AbstractRedisClient;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisException;
-import org.jspecify.annotations.Nullable;
-import org.springframework.data.redis.connection.RedisConfiguration;
-import org.springframework.data.redis.connection.RedisPassword;
-import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.RedisClusterClient;
 import java.util.Objects;
 import java.util.Optional;
+import org.jspecify.annotations.Nullable;
 import org.springframework.data.redis.connection.RedisClusterConfiguration;
+import org.springframework.data.redis.connection.RedisConfiguration;
+import org.springframework.data.redis.connection.RedisPassword;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.connection.lettuce.RedisCredentialsProviderFactory;
@@ -83,6 +83,7 @@ public final class SpringLocks {
     }
 
     /** Returns the settings that the factory has given to each node of its cluster client. The host has no effect. */
+    @SuppressWarnings("deprecation") // Spring supplies only this type of credentials.
     private static RedisURI nodeOf(LettuceConnectionFactory factory) {
         RedisClusterConfiguration cluster = Objects.requireNonNull(factory.getClusterConfiguration());
         LettuceClientConfiguration client = factory.getClientConfiguration();

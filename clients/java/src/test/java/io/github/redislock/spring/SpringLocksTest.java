@@ -9,7 +9,6 @@ import io.github.redislock.Hold;
 import io.github.redislock.LockException;
 import io.github.redislock.Locks;
 import io.github.redislock.Server;
-import io.lettuce.core.resource.ClientResources;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
@@ -20,7 +19,6 @@ import org.springframework.data.redis.connection.RedisClusterConfiguration;
 import org.springframework.data.redis.connection.RedisConfiguration;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.RedisStaticMasterReplicaConfiguration;
-import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.core.StringRedisTemplate;
 
@@ -57,11 +55,11 @@ class SpringLocksTest {
             server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
             eventually("the cluster is up", () -> server.redis().clusterInfo().contains("cluster_state:ok"));
             server.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all");
-server.call("ACL", "SETUSER", "default", "-@all");
-var settings = new RedisClusterConfiguration(List.of(HOST + ":" + server.port));
-settings.setUsername("app");
-settings.setPassword("secret");
-write(start(new LettuceConnectionFactory(settings)));
+            server.call("ACL", "SETUSER", "default", "-@all");
+            var settings = new RedisClusterConfiguration(List.of(HOST + ":" + server.port));
+            settings.setUsername("app");
+            settings.setPassword("secret");
+            write(start(new LettuceConnectionFactory(settings)));
         }
     }
 
@@ -76,14 +74,17 @@ write(start(new LettuceConnectionFactory(settings)));
                     assertEquals(hold.token(), server.holder("k", "token"));
                 }
             }
-            eventually("only the test is connected", () -> server.redis().clientList().lines().count() == 1);
+            eventually(
+                    "only the test is connected",
+                    () -> server.redis().clientList().lines().count() == 1);
         }
     }
 
     @Test
     void aStaticListOfServersIsRefused() {
         try (var server = new Server()) {
-            LettuceConnectionFactory factory = start(new LettuceConnectionFactory(new RedisStaticMasterReplicaConfiguration(HOST, server.port)));
+            LettuceConnectionFactory factory =
+                    start(new LettuceConnectionFactory(new RedisStaticMasterReplicaConfiguration(HOST, server.port)));
             String text = assertThrows(IllegalArgumentException.class, () -> SpringLocks.of(factory))
                     .toString();
             assertTrue(text.contains("Locks.connect"), text);
