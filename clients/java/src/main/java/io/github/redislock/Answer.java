@@ -2,7 +2,6 @@ package io.github.redislock;
 
 import io.lettuce.core.RedisCommandExecutionException;
 import java.util.Set;
-import java.util.concurrent.RejectedExecutionException;
 import org.jspecify.annotations.Nullable;
 
 /** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
@@ -54,12 +53,6 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
         return isOutdated() || (isRefusal() && PASSING.contains(code()));
     }
 
-    /** Whether the user's client is shut down, or has no address. */
-    boolean isOfDeadClient() {
-        Throwable root = rootCause();
-        return root instanceof IllegalStateException || root instanceof RejectedExecutionException;
-    }
-
     /** With confirmed grants, a demoted master answers UNBLOCKED to commands that it has already applied. */
     boolean mayHaveRun() {
         return failed() && (!isRefusal() || is("UNBLOCKED"));
@@ -67,8 +60,10 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
 
     String text() {
         if (error == null) return "";
+        Throwable root = error;
+        while (root.getCause() != null) root = root.getCause();
         String text = error.getMessage() == null ? error.toString() : error.getMessage();
-        return error.getCause() == null ? text : text + ": " + rootCause();
+        return error.getCause() == null ? text : text + ": " + root;
     }
 
     /** Turns the error into an exception of this package. */
@@ -79,12 +74,6 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
         if (is("WRONGTYPE")) return new LockTakenException(label + ": held by a client of another kind", error);
         if (is("QUARANTINE")) return new QuarantineException(text, error);
         return is("DEADLOCK") ? new DeadlockException(text, error) : new LockException(text, error);
-    }
-
-    private @Nullable Throwable rootCause() {
-        Throwable root = error;
-        while (root != null && root.getCause() != null) root = root.getCause();
-        return root;
     }
 
     private String code() {

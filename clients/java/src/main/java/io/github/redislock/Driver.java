@@ -20,14 +20,17 @@ final class Driver {
     private static final int SHUTDOWN_MS = 2000;
 
     /** Blocks until a connection is open. Outside a cluster, the address is empty. */
-    interface Connector {
+    private interface Connector {
         StatefulRedisConnection<String, String> connect(String address, boolean subscribes);
     }
 
-    final Connector connector;
+    private final Connector connector;
     private final @Nullable RedisClusterClient cluster;
     private final List<AbstractRedisClient> owned;
-    private final Set<CompletableFuture<?>> closing = ConcurrentHashMap.newKeySet();
+    /** The connections that are opening or closing. */
+    private final Set<CompletableFuture<?>> changes = ConcurrentHashMap.newKeySet();
+
+    private volatile boolean isShutDown;
 
     private Driver(@Nullable RedisClusterClient cluster, List<AbstractRedisClient> owned, Connector connector) {
         this.cluster = cluster;
@@ -48,7 +51,7 @@ final class Driver {
             RedisURI server = RedisURI.create(uri);
             int first = firstSentinel.getAndIncrement();
             Collections.rotate(server.getSentinels(), -first);
-            var connection = connect(client, server, subscribes);
+            var connection = open(client, server, subscribes);
             firstSentinel.set(first);
             return connection;
         });
@@ -62,7 +65,7 @@ final class Driver {
         return new Driver(cluster, ownsCluster ? List.of(client, cluster) : List.of(client), (address, subscribes) -> {
             int colon = address.lastIndexOf(':');
             var node = RedisURI.builder(settings).withHost(address.substring(0, colon));
-            return connect(
+            return open(
                     client,
                     node.withPort(Integer.parseInt(address.substring(colon + 1)))
                             .build(),
@@ -72,6 +75,13 @@ final class Driver {
 
     boolean isCluster() {
         return cluster != null;
+    }
+
+    /** The connections to a cluster outlive the user's client, but not its threads. */
+    boolean isShutDown() {
+        return isShutDown
+                || (cluster != null
+                        && cluster.getResources().eventExecutorGroup().isShuttingDown());
     }
 
     /** Returns the addresses of the cluster's nodes. Blocks until it has succeeded once. */
@@ -86,21 +96,32 @@ final class Driver {
         return node == null ? null : addressOf(node);
     }
 
-    /** Lettuce logs a warning if a connection is closed twice. */
-    void disconnect(StatefulRedisConnection<String, String> connection) {
-        if (connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed()) return;
-        CompletableFuture<?> closed = connection.closeAsync();
-        closing.add(closed);
-        closed.whenComplete((unused, error) -> closing.remove(closed));
+    StatefulRedisConnection<String, String> connect(String address, boolean subscribes) {
+        // After its shutdown, a client with shared resources would block for ever.
+        if (isShutDown()) throw new IllegalStateException("the Redis client is shut down");
+        return connector.connect(address, subscribes);
     }
 
-    /** Waits for the connections first, because the shutdown of a client would close them again. */
+    /** Must be called once for each connection. Only the shutdown of its client can have closed it before. */
+    void disconnect(StatefulRedisConnection<String, String> connection) {
+        if (connection instanceof RedisChannelHandler<?, ?> handler && handler.isClosed()) isShutDown = true;
+        else track(connection.closeAsync());
+    }
+
+    void track(CompletableFuture<?> change) {
+        changes.add(change);
+        change.whenComplete((unused, error) -> changes.remove(change));
+    }
+
+    /** Waits for the connections first, because the shutdown of a client logs errors for those that are changing. */
     void close() {
-        Loop.await(CompletableFuture.allOf(closing.toArray(CompletableFuture<?>[]::new)), SHUTDOWN_MS);
+        for (double end = Loop.now() + SHUTDOWN_MS; !changes.isEmpty() && Loop.now() < end; ) {
+            Loop.await(CompletableFuture.allOf(changes.toArray(CompletableFuture<?>[]::new)), end - Loop.now());
+        }
         for (AbstractRedisClient own : owned) Loop.await(own.shutdownAsync(), SHUTDOWN_MS);
     }
 
-    private static StatefulRedisConnection<String, String> connect(
+    private static StatefulRedisConnection<String, String> open(
             RedisClient client, RedisURI server, boolean subscribes) {
         return subscribes ? client.connectPubSub(server) : client.connect(server);
     }

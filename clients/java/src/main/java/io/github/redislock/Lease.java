@@ -246,7 +246,7 @@ final class Lease implements Audience.Listener {
                 if (Loop.now() < deadline) deadline = Math.max(deadline, Claim.validUntil(asked, length));
                 isFinal = reachesCap;
                 next = reachesCap && cap == askedCap ? Loop.NEVER : asked + length / 3.0;
-            } else if (claim.link.isClosed(answer)) {
+            } else if (claim.link.isClosed()) {
                 abandon("the Redis client is closed");
             } else if (answer.failed() && !answer.is("WRONGTYPE")) {
                 if (!isEnding) claim.link.warn(claim.label(), answer);

@@ -15,7 +15,9 @@ import java.time.Duration;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
@@ -68,6 +70,7 @@ final class Line {
     private final Events events;
     private final Loop.Timer timer;
     private final Set<Call> calls = new LinkedHashSet<>();
+    private final AtomicBoolean isDisconnected = new AtomicBoolean();
     private @Nullable StatefulRedisConnection<String, String> connection;
     private boolean isRetired;
     private boolean isClosed;
@@ -80,7 +83,7 @@ final class Line {
         this.events = events;
         this.timer = loop.new Timer(this::check);
         timer.set(since + patienceMs);
-        loop.outside.execute(() -> open(address, subscribes));
+        driver.track(CompletableFuture.runAsync(() -> open(address, subscribes), loop.outside));
     }
 
     /** Returns the request for these words. A word is a byte array, or is sent as its text in UTF-8. */
@@ -123,7 +126,7 @@ final class Line {
         if (isClosed) return;
         isClosed = true;
         timer.set(Loop.NEVER);
-        if (connection != null) driver.disconnect(connection);
+        if (connection != null) disconnect(connection);
         leave(true);
         for (Call call : calls) loop.run(() -> call.then.accept(reason));
         calls.clear();
@@ -131,12 +134,12 @@ final class Line {
 
     private void open(String address, boolean subscribes) {
         try {
-            var opened = driver.connector.connect(address, subscribes);
+            var opened = driver.connect(address, subscribes);
             opened.setTimeout(Duration.ZERO); // The user's timeout may be shorter than the wait for a replica.
             opened.addListener(new RedisConnectionStateListener() {
                 @Override
                 public void onRedisDisconnected(RedisChannelHandler<?, ?> handler) {
-                    driver.disconnect(opened); // This cannot wait for the loop, because Lettuce is about to reconnect.
+                    disconnect(opened); // This cannot wait for the loop, because Lettuce is about to reconnect.
                     loop.run(() -> close(Answer.failure("the connection has closed")));
                 }
             });
@@ -148,13 +151,17 @@ final class Line {
 
     private void onOpen(StatefulRedisConnection<String, String> opened) {
         if (isClosed) {
-            driver.disconnect(opened);
+            disconnect(opened);
             return;
         }
         connection = opened;
         silentSince = Loop.now();
         timer.set(silentSince + SILENCE_MS);
         for (Call call : calls) dispatch(opened, call);
+    }
+
+    private void disconnect(StatefulRedisConnection<String, String> opened) {
+        if (isDisconnected.compareAndSet(false, true)) driver.disconnect(opened);
     }
 
     private void dispatch(StatefulRedisConnection<String, String> connection, Call call) {

@@ -53,13 +53,13 @@ final class Link {
     }
 
     /** Whether no command can succeed any more. */
-    boolean isClosed(Answer answer) {
-        return isClosed || answer.isOfDeadClient();
+    boolean isClosed() {
+        return isClosed || driver.isShutDown();
     }
 
     /** Whether a repeated request may succeed. If the server has never answered, the address is probably wrong. */
     boolean isTemporary(Answer answer) {
-        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed(answer);
+        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed();
     }
 
     /** Opens the connections to one master, from any thread. */

@@ -38,7 +38,7 @@ public final class Locks implements AutoCloseable {
         link = new Link(driver);
         requests = new Requests(link);
         Answer answer = link.warmUp().join();
-        if (answer.isOfDeadClient()) {
+        if (answer.error() != null && answer.error().getClass() == IllegalStateException.class) {
             link.close();
             throw new IllegalArgumentException("the client cannot connect: " + answer.text(), answer.error());
         }
