@@ -54,7 +54,9 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             case "getName" -> name;
             case "getToken" -> lock.hold().token();
             case "getHoldCount" -> lock.getHoldCount();
-            case "isLocked" -> lock.isLocked();
+            // The server does not know that a writer has entered the read lock, and callers ask this before they
+            // unlock.
+            case "isLocked" -> lock.isLocked() || lock.isHeldByCurrentThread();
             // The write lock must not free the readers, nor the read lock the writer.
             case "forceUnlock" -> lock.isLocked() && lock.forceUnlock();
             case "newCondition" -> lock.newCondition();

@@ -134,7 +134,11 @@ class RedissonLocksTest {
     @Test
     void readersShareAndEachSideForcesOnlyItself() throws Exception {
         RReadWriteLock both = redisson.getReadWriteLock("k");
+        both.writeLock().lock();
         both.readLock().lock();
+        assertTrue(both.readLock().isLocked());
+        both.writeLock().unlock();
+        eventually("the writer is a reader", () -> "shared".equals(server.info("k", "mode")));
         assertTrue(
                 elsewhere(() -> !both.writeLock().tryLock() && both.readLock().tryLock()));
         assertFalse(both.writeLock().forceUnlock());
