@@ -238,7 +238,7 @@ class RedissonLocksTest {
         var waiter = supplyAsync(() -> assertThrows(RedisException.class, lock::lock), other);
         server.expectWaiters("k", 1);
         redisson.shutdown();
-        waiter.join();
+        waiter.orTimeout(30, SECONDS).join();
         assertTrue(redisson.isShutdown());
         eventually(
                 "only the test is connected",

@@ -12,6 +12,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.redislock.LockOptions;
 import io.github.redislock.Locks;
 import io.github.redislock.Server;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.event.command.CommandListener;
+import io.lettuce.core.event.command.CommandStartedEvent;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -19,7 +22,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -129,20 +132,19 @@ class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTe
     }
 
     @Test
-    void aSlowServerGrantsAShortLock() {
-        // Each command waits for the one before it, which keeps the server busy for longer than the lease.
-        String busy =
-                "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end local s = now() while now() < s + 30000 do end";
-        var done = new AtomicBoolean();
-        var load = CompletableFuture.runAsync(() -> {
-            for (int i = 0; i < 1000 && !done.get(); i++) SERVER.call("EVAL", busy, 0);
-        });
-        try {
-            eventually("the server is busy", () -> SERVER.calls("eval") > 0);
-            lock(provider, Duration.ofMillis(2), ZERO).unlock();
-        } finally {
-            done.set(true);
-            load.join();
+    void aLockThatIsShorterThanTheRoundTripIsGranted() {
+        try (RedisClient client = RedisClient.create(SERVER.uri())) {
+            client.addListener(new CommandListener() {
+                @Override
+                public void commandStarted(CommandStartedEvent event) {
+                    new CompletableFuture<>()
+                            .completeOnTimeout("", 20, TimeUnit.MILLISECONDS)
+                            .join();
+                }
+            });
+            try (Locks slow = Locks.of(client)) {
+                lock(new FencedLockProvider(slow), Duration.ofMillis(2), ZERO).unlock();
+            }
         }
     }
 
