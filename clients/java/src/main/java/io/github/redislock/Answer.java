@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import io.lettuce.core.RedisCommandExecutionException;
 import java.util.Set;
+import java.util.concurrent.CancellationException;
 import org.jspecify.annotations.Nullable;
 
 /** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
@@ -21,6 +22,7 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
 
     /** Lettuce wraps the errors that the server sends while a connection opens, such as WRONGPASS. */
     static Answer of(Throwable error) {
+        if (error instanceof CancellationException) return failure("the connection has closed");
         for (Throwable cause = error; cause != null; cause = cause.getCause()) {
             if (cause instanceof RedisCommandExecutionException) return new Answer(null, cause);
         }
@@ -51,6 +53,14 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
 
     boolean isPassingRefusal() {
         return isOutdated() || (isRefusal() && PASSING.contains(code()));
+    }
+
+    /** Whether the versions of Lettuce and Netty do not fit this package, or each other. */
+    boolean isOfWrongVersion() {
+        for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+            if (cause instanceof LinkageError) return true;
+        }
+        return false;
     }
 
     /** With confirmed grants, a demoted master answers UNBLOCKED to commands that it has already applied. */

@@ -90,6 +90,17 @@ final class Driver {
         return cluster.getPartitions().stream().map(Driver::addressOf).toList();
     }
 
+    /** Blocks until the map is loaded again, and returns whether that has worked. */
+    boolean refreshMap() {
+        try {
+            if (cluster != null) cluster.refreshPartitions();
+            return true;
+        } catch (RuntimeException e) {
+            Loop.LOG.debug("the map of the cluster cannot be loaded", e);
+            return false;
+        }
+    }
+
     @Nullable
     String ownerOf(int slot) {
         RedisClusterNode node = cluster == null ? null : cluster.getPartitions().getPartitionBySlot(slot);
@@ -108,6 +119,7 @@ final class Driver {
         else track(connection.closeAsync());
     }
 
+    @SuppressWarnings("CollectionUndefinedEquality") // A future equals only itself.
     void track(CompletableFuture<?> change) {
         changes.add(change);
         change.whenComplete((unused, error) -> changes.remove(change));

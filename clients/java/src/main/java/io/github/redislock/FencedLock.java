@@ -41,7 +41,7 @@ public final class FencedLock implements Lock {
     FencedLock(Requests requests, ThreadLocal<@Nullable ThreadHolds> threads, String key, LockOptions options) {
         this.requests = requests;
         this.threads = threads;
-        this.key = Objects.requireNonNull(key, "key");
+        this.key = Requests.checked(key);
         this.options = Objects.requireNonNull(options, "options");
     }
 
@@ -271,9 +271,9 @@ public final class FencedLock implements Lock {
         return answer;
     }
 
-    /** RESP2 sends a map as a list. */
-    private static Map<?, ?> fieldsOf(@Nullable Object reply) {
-        if (!(reply instanceof List<?> list)) return reply instanceof Map<?, ?> map ? map : Map.of();
+    /** A map arrives as a list of its keys and values. */
+    static Map<?, ?> fieldsOf(@Nullable Object reply) {
+        if (!(reply instanceof List<?> list)) return Map.of();
         var fields = new HashMap<Object, Object>();
         for (int index = 0; index + 1 < list.size(); index += 2) fields.put(list.get(index), list.get(index + 1));
         return fields;

@@ -15,7 +15,7 @@ import org.jspecify.annotations.Nullable;
  *
  * <pre>{@code
  * try (Hold hold = locks.acquire("seat:42")) {
- *     hold.lost().thenRun(Thread.currentThread()::interrupt);
+ *     System.out.println("The token is " + hold.token());
  *     hold.guard("SET", "seat:42:guest", "alice");
  * }
  * }</pre>
@@ -102,9 +102,12 @@ public final class Hold implements AutoCloseable {
         throw new LockLostException(lease.claim.label() + ": released", null);
     }
 
-    /** {@return a future that completes with the reason when the lock is lost} Its callbacks may block. */
+    /**
+     * {@return a new future that completes with the reason when the lock is lost} Its callbacks may block. They run in
+     * another thread, and can still run after {@link #close} has returned.
+     */
     public CompletableFuture<LockLostException> lost() {
-        return lease.lost;
+        return lease.lost.copy();
     }
 
     /**
@@ -113,7 +116,7 @@ public final class Hold implements AutoCloseable {
      *
      * @param command the name of the command, such as {@code "SET"}
      * @param arguments strings, numbers or byte arrays
-     * @return the reply: a String, a Long, a Double, a List or null
+     * @return the reply: a String from UTF-8, a Long, a Double, a List or null
      * @throws LockLostException if the lock is lost, so that the command has not run
      * @throws LockException if the server has refused the command, or if it may have run but got no reply
      */

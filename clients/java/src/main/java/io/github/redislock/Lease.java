@@ -33,8 +33,8 @@ final class Lease implements Audience.Listener {
     private volatile double deadline;
     /** The error of the latest extension, if it has failed or is unanswered. */
     private volatile @Nullable Answer failure;
-    /** Whether the lease on the server reaches the cap, so that it needs no further extension. */
-    private volatile boolean isFinal;
+    /** The cap that the lease on the server reaches, so that it needs no further extension. Otherwise 0. */
+    private volatile double coveredCap;
 
     /** The end of a fixed lease. */
     private volatile double cap;
@@ -63,8 +63,8 @@ final class Lease implements Audience.Listener {
         this.cap = asked + options.atMostMs;
         this.keepUntil = options.atLeastMs > 0 ? Loop.now() + options.atLeastMs : 0;
         this.deadline = Claim.validUntil(asked, options.firstLeaseMs());
-        this.isFinal = options.atMostMs <= ttl;
-        this.nextExtension = isFinal ? Loop.NEVER : asked + ttl / 3.0;
+        this.coveredCap = options.atMostMs <= ttl ? cap : 0;
+        this.nextExtension = coveredCap > 0 ? Loop.NEVER : asked + ttl / 3.0;
     }
 
     void start(boolean checksSoon) {
@@ -102,8 +102,8 @@ final class Lease implements Audience.Listener {
         loop.run(() -> {
             cap = Math.max(cap, until);
             double wanted = Math.min(ttl, cap - Loop.now());
-            boolean isUrgent = isFinal && deadline - Loop.now() < wanted / 2;
-            if (isFinal) nextExtension = Math.min(nextExtension, deadline - wanted / 2);
+            boolean isUrgent = coveredCap > 0 && coveredCap < cap && deadline - Loop.now() < wanted / 2;
+            if (coveredCap > 0 && coveredCap < cap) nextExtension = Math.min(nextExtension, deadline - wanted / 2);
             if (isUrgent) extended.thenRun(() -> done.complete(null));
             else done.complete(null);
             keepAlive();
@@ -197,8 +197,9 @@ final class Lease implements Audience.Listener {
 
     private void expire() {
         Answer last = failure;
-        if (last != null) lose("its lease has expired after LOCK.EXTEND failed: " + last.text(), last.error());
-        else lose(isFinal ? "its fixed lease has ended" : "its lease has expired", null);
+        if (coveredCap == cap) lose("its fixed lease has ended", null);
+        else if (last != null) lose("its lease has expired after LOCK.EXTEND failed: " + last.text(), last.error());
+        else lose("its lease has expired", null);
     }
 
     /** Ends the extensions, even if the holder was dismissed before. */
@@ -244,8 +245,8 @@ final class Lease implements Audience.Listener {
             double next = Loop.now() + Math.min(Claim.POLL_MS, ttl / 20.0);
             if (answer.number() == 1) {
                 if (Loop.now() < deadline) deadline = Math.max(deadline, Claim.validUntil(asked, length));
-                isFinal = reachesCap;
-                next = reachesCap && cap == askedCap ? Loop.NEVER : asked + length / 3.0;
+                coveredCap = reachesCap ? askedCap : 0;
+                next = coveredCap == cap ? Loop.NEVER : asked + length / 3.0;
             } else if (claim.link.isClosed()) {
                 abandon("the Redis client is closed");
             } else if (answer.failed() && !answer.is("WRONGTYPE")) {

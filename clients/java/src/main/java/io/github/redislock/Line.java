@@ -6,7 +6,6 @@ import io.lettuce.core.RedisChannelHandler;
 import io.lettuce.core.RedisConnectionStateListener;
 import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.codec.StringCodec;
-import io.lettuce.core.output.ObjectOutput;
 import io.lettuce.core.protocol.AsyncCommand;
 import io.lettuce.core.protocol.Command;
 import io.lettuce.core.protocol.CommandArgs;
@@ -95,7 +94,7 @@ final class Line {
                         word instanceof byte[] bytes ? bytes : word.toString().getBytes(UTF_8));
             }
             var name = new Word(words.get(0).toString());
-            var command = new AsyncCommand<>(new Command<>(name, new ObjectOutput<>(StringCodec.UTF8), arguments));
+            var command = new AsyncCommand<>(new Command<>(name, new Output(), arguments));
             connection.dispatch(command);
             return command;
         };
@@ -144,7 +143,7 @@ final class Line {
                 }
             });
             loop.run(() -> onOpen(opened));
-        } catch (RuntimeException e) {
+        } catch (RuntimeException | LinkageError e) {
             loop.run(() -> close(Answer.of(e)));
         }
     }

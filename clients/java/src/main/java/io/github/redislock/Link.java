@@ -13,6 +13,7 @@ import java.util.function.Consumer;
 import java.util.function.DoubleSupplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** Leads the commands of one Locks to the master that has their keys. */
 final class Link {
@@ -22,6 +23,7 @@ final class Link {
 
     private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
+    private static final int REFRESH_MS = 1000;
     /** The same warning is not repeated for this long. */
     private static final int QUIET_MS = 10_000;
 
@@ -42,6 +44,7 @@ final class Link {
     private boolean isClosed;
     private String warning = "";
     private double warnedAt;
+    private double nextRefresh;
 
     Link(Driver driver) {
         this.driver = driver;
@@ -67,7 +70,7 @@ final class Link {
         var answer = new CompletableFuture<Answer>();
         List<String> ping = List.of("PING");
         Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.OTHER, first -> {
-            if (first.failed()) then.accept(first);
+            if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else {
                 master.prepare();
                 master.send(ping, false, Master.Lane.EXTENSION, then);
@@ -100,7 +103,7 @@ final class Link {
                     hasMap = true;
                     call(slot, sender, then);
                 });
-            } catch (RuntimeException e) {
+            } catch (RuntimeException | LinkageError e) {
                 loop.run(() -> then.accept(Answer.of(e)));
             }
         });
@@ -144,6 +147,7 @@ final class Link {
                                 new RedisCommandExecutionException(
                                         "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient")));
             } else {
+                refreshMap();
                 String host = redirection.group(2);
                 String next = (host.isEmpty() ? address.substring(0, address.lastIndexOf(':')) : host) + ":"
                         + redirection.group(3);
@@ -157,10 +161,26 @@ final class Link {
         if (slot < 0 || isClosed) return "";
         String owner = moved.containsKey(slot) ? moved.get(slot) : driver.ownerOf(slot);
         if (owner != null && isSound(owner)) return owner;
-        List<String> nodes = driver.nodes();
+        refreshMap();
+        List<String> nodes = Stream.concat(driver.nodes().stream(), masters.keySet().stream())
+                .distinct()
+                .toList();
         List<String> sound = nodes.stream().filter(this::isSound).toList();
         List<String> choice = sound.isEmpty() ? nodes : sound;
         return choice.isEmpty() ? "" : choice.get(ThreadLocalRandom.current().nextInt(choice.size()));
+    }
+
+    /** The user's client may never load the map again, and all nodes that it knows can leave the cluster. */
+    private void refreshMap() {
+        if (Loop.now() < nextRefresh) return;
+        nextRefresh = Loop.NEVER;
+        loop.outside.execute(() -> {
+            boolean isFresh = driver.refreshMap();
+            loop.run(() -> {
+                if (isFresh) moved.clear();
+                nextRefresh = Loop.now() + REFRESH_MS;
+            });
+        });
     }
 
     private boolean isSound(String address) {

@@ -42,7 +42,14 @@ public final class Locks implements AutoCloseable {
             link.close();
             throw new IllegalArgumentException("the client cannot connect: " + answer.text(), answer.error());
         }
-        if (answer.failed()) Loop.LOG.warn("redis-lock has not reached its server: {}", answer.text());
+        if (answer.isOfWrongVersion()) {
+            link.close();
+            throw new IllegalArgumentException(
+                    "redis-lock needs Lettuce 6.6 or newer, and one version of Netty that fits it: " + answer.text(),
+                    answer.error());
+        }
+        if (answer.failed() && !answer.is("NOPERM"))
+            Loop.LOG.warn("redis-lock has not reached its server: {}", answer.text());
         hook = new Thread(null, this::shutDown, "redis-lock-shutdown", 0, false);
         whileRunning(() -> Runtime.getRuntime().addShutdownHook(hook));
     }

@@ -75,7 +75,7 @@ final class Loop {
         while (!tasks.isEmpty() && busy.compareAndSet(false, true)) {
             try {
                 for (Runnable next = tasks.poll(); next != null; next = tasks.poll()) next.run();
-            } catch (RuntimeException e) {
+            } catch (RuntimeException | LinkageError e) {
                 LOG.error("a task of redis-lock has failed", e);
             } finally {
                 busy.set(false);

@@ -17,6 +17,9 @@ final class Owner {
             cut(host()) + ":" + ProcessHandle.current().pid() + ":";
     private static final AtomicLong NEXT = new AtomicLong(new SecureRandom().nextLong());
 
+    /** Each notification makes all locks of its owner ask the server, and lost keys stay in the set. */
+    private static final int MAX_KEYS = 128;
+
     final String name;
     /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
     final Set<String> keys = new HashSet<>();
@@ -27,9 +30,10 @@ final class Owner {
 
     /** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
     static Owner reserve(List<String> keys, String name, @Nullable Owner enclosing) {
-        Owner owner = enclosing != null && Collections.disjoint(enclosing.keys, keys)
-                ? enclosing
-                : new Owner(uniqueName(name));
+        Owner owner =
+                enclosing != null && enclosing.keys.size() < MAX_KEYS && Collections.disjoint(enclosing.keys, keys)
+                        ? enclosing
+                        : new Owner(uniqueName(name));
         owner.keys.addAll(keys);
         return owner;
     }

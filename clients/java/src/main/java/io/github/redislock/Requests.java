@@ -62,8 +62,21 @@ final class Requests {
         this.link = link;
     }
 
+    /** UTF-8 turns each lone surrogate into a question mark, so two such keys could be one lock. */
+    static String checked(String key) {
+        for (int index = 0; index < Objects.requireNonNull(key, "key").length(); ) {
+            int point = key.codePointAt(index);
+            if (Character.getType(point) == Character.SURROGATE) {
+                throw new IllegalArgumentException(
+                        "a key must be valid text, but has a lone surrogate at index " + index);
+            }
+            index += Character.charCount(point);
+        }
+        return key;
+    }
+
     static List<String> listOf(Collection<String> keys) {
-        for (String key : keys) Objects.requireNonNull(key, "key");
+        for (String key : keys) checked(key);
         List<String> list = List.copyOf(keys.size() == 1 ? keys : new LinkedHashSet<>(keys));
         if (list.isEmpty() || list.size() > 64) throw new IllegalArgumentException("a lock needs 1 to 64 keys");
         return list;

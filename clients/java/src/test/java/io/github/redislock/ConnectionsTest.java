@@ -26,6 +26,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 @NullUnmarked
+@SuppressWarnings("LockNotBeforeTry") // The server of a test ends with its locks.
 class ConnectionsTest extends Scene {
     private Locks behind(Proxy proxy) {
         // The client of a user reconnects, and then sends unanswered commands again.
@@ -100,7 +101,7 @@ class ConnectionsTest extends Scene {
 
     @Test
     void theDatabaseAndTheUserOfAnAddressCount() throws Exception {
-        server.call("ACL", "SETUSER", "app", "on", ">s/e#c", "~*", "&*", "+@all");
+        server.call("ACL", "SETUSER", "app", "on", ">s/e#c", "~*", "&*", "+@all", "-ping");
         String address = "@127.0.0.1:" + server.port;
         Hold hold = closeLater(Locks.connect("redis://app:s%2Fe%23c" + address + "?db=2"))
                 .acquire("k");
@@ -182,6 +183,28 @@ class ConnectionsTest extends Scene {
         assertTrue(assertThrows(LockException.class, () -> cluster.acquire(List.of("a", "b"), LONG))
                 .getMessage()
                 .contains("CROSSSLOT"));
+    }
+
+    @Test
+    void aClusterCanReplaceAllItsNodes() throws Exception {
+        int bus = Server.freePort();
+        Server old =
+                closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
+        Server next = closeLater(new Server("cluster-enabled yes", "cluster-port " + Server.freePort()));
+        old.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+        eventually("the cluster is up", () -> old.redis().clusterInfo().contains("cluster_state:ok"));
+        Locks cluster = closeLater(Locks.connectCluster(old.uri()));
+        next.call("CLUSTER", "MEET", "127.0.0.1", old.port, bus);
+        eventually(
+                "the new node knows the slots",
+                () -> !next.redis().clusterSlots().isEmpty());
+        next.call("CLUSTER", "REPLICATE", old.redis().clusterMyId());
+        eventually("it follows", () -> next.redis().info("replication").contains("master_link_status:up"));
+        next.call("CLUSTER", "FAILOVER", "TAKEOVER");
+        eventually("the old node follows", () -> old.redis().info("replication").contains("role:slave"));
+        cluster.acquire("a").close();
+        old.signal("KILL");
+        cluster.acquireAsync("b").get(30_000, MILLISECONDS).close();
     }
 
     @Test

@@ -17,6 +17,7 @@ import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
 
 @NullUnmarked
+@SuppressWarnings("LockNotBeforeTry") // The server of a test ends with its locks.
 class FencedLockTest extends Scene {
     private final FencedLock lock = locks.lock("k", LONG);
     private final FencedLock read = locks.readWriteLock("k", LONG).readLock();
@@ -131,6 +132,8 @@ class FencedLockTest extends Scene {
     void thousandsOfHeldNamesAreAllRemembered() {
         for (int name = 0; name < 5000; name++) locks.lock("n" + name, LONG).lock();
         assertEquals(5000, server.redis().dbsize());
+        assertEquals(server.holder("n0", "owner"), server.holder("n127", "owner"));
+        assertNotEquals(server.holder("n0", "owner"), server.holder("n128", "owner"));
         for (int name = 0; name < 5000; name++) locks.lock("n" + name).unlock();
         eventually("all are free", () -> server.redis().dbsize() == 0);
     }

@@ -34,6 +34,9 @@ class HoldTest extends Scene {
             assertEquals(2L, hold.guard("RPUSH", "list", 1.5, new byte[] {'x'}));
             assertEquals(List.of("1.5", "x"), hold.guard("LPOP", "list", 2));
             assertNull(hold.guard("LPOP", "list"));
+            assertNull(hold.guard("LPOP", "list", 2));
+            hold.guard("RPUSH", "list", "");
+            assertEquals(List.of("list", List.of("")), hold.guard("LMPOP", 1, "list", "LEFT"));
             assertTrue(assertThrows(LockException.class, () -> hold.guard("INCR", "text"))
                     .getMessage()
                     .contains("not an integer"));
@@ -48,6 +51,8 @@ class HoldTest extends Scene {
         assertThrows(IllegalArgumentException.class, () -> DEFAULTS.withWait(Duration.ofNanos(-1)));
         assertThrows(IllegalArgumentException.class, () -> DEFAULTS.withLimit(0));
         assertThrows(IllegalArgumentException.class, () -> locks.acquire(List.of(), DEFAULTS));
+        assertThrows(IllegalArgumentException.class, () -> locks.acquire("\ud83d"));
+        assertThrows(IllegalArgumentException.class, () -> locks.lock("\ude00\ud83d"));
         assertEquals(0, server.calls("lock.acquire"));
         Duration forever = ChronoUnit.FOREVER.getDuration();
         locks.acquire("k", DEFAULTS.withWait(forever).withAtMost(forever)).close();
@@ -67,6 +72,7 @@ class HoldTest extends Scene {
     void aLossReachesTheFutureTheChecksAndClose() throws Exception {
         var error = assertThrows(LockLostException.class, () -> {
             try (Hold hold = locks.acquire("k", LONG)) {
+                hold.lost().cancel(false);
                 server.redis().del("k");
                 assertTrue(hold.lost().get().getMessage().contains("the server no longer has it"));
                 assertFalse(hold.isHeld());

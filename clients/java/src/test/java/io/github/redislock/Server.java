@@ -113,14 +113,18 @@ public final class Server implements AutoCloseable {
                 .join();
     }
 
+    public static Map<?, ?> fieldsOf(Object reply) {
+        return FencedLock.fieldsOf(reply);
+    }
+
     /** Returns a field of LOCK.INFO. */
     public Object info(String key, String field) {
-        return ((Map<?, ?>) call("LOCK.INFO", key)).get(field);
+        return fieldsOf(call("LOCK.INFO", key)).get(field);
     }
 
     /** Returns a field of the only holder. */
     public Object holder(String key, String field) {
-        return ((Map<?, ?>) ((List<?>) info(key, "held-by")).get(0)).get(field);
+        return fieldsOf(((List<?>) info(key, "held-by")).get(0)).get(field);
     }
 
     public void expectWaiters(String key, long count) {

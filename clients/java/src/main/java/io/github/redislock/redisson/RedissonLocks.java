@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.api.RReadWriteLock;
@@ -45,6 +46,10 @@ public final class RedissonLocks {
      */
     public static RedissonClient wrap(RedissonClient redisson, Locks locks) {
         Config config = redisson.getConfig();
+        if (Stream.of(Config.class.getMethods())
+                .noneMatch(method -> method.getName().equals("getNameMapper"))) {
+            throw new IllegalArgumentException("redis-lock needs Redisson 4 or newer");
+        }
         LockOptions options = LockOptions.defaults().withTtl(Duration.ofMillis(config.getLockWatchdogTimeout()));
         List<NameMapper> mappers = List.of(config.getNameMapper(), formerMapper(config));
         return Proxies.of(RedissonClient.class, new Client(redisson, locks.removeShutdownHook(), options, mappers));

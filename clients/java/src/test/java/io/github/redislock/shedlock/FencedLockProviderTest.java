@@ -20,7 +20,6 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -175,6 +174,9 @@ class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTe
 
     private long restMs() {
         var holders = (List<?>) SERVER.info(key, "held-by");
-        return holders.isEmpty() ? 0 : Math.max(1, (Long) requireNonNull(((Map<?, ?>) holders.get(0)).get("ttl-ms")));
+        return holders.isEmpty()
+                ? 0
+                : Math.max(
+                        1, (Long) requireNonNull(Server.fieldsOf(holders.get(0)).get("ttl-ms")));
     }
 }

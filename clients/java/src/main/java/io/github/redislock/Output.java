@@ -1,0 +1,64 @@
+package io.github.redislock;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.lettuce.core.codec.StringCodec;
+import io.lettuce.core.output.CommandOutput;
+import java.nio.ByteBuffer;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Reads a reply of any shape. A map becomes a list of its keys and values, as in RESP2. Lettuce's own ObjectOutput reads
+ * a single value only since version 7.8.
+ */
+final class Output extends CommandOutput<String, String, Object> {
+    /** The lists that still get elements, with the innermost first. */
+    private final Deque<List<@Nullable Object>> open = new ArrayDeque<>();
+
+    Output() {
+        super(StringCodec.UTF8, null);
+    }
+
+    @Override
+    public void set(@Nullable ByteBuffer bytes) {
+        add(bytes == null ? null : UTF_8.decode(bytes).toString());
+    }
+
+    @Override
+    public void set(long number) {
+        add(number);
+    }
+
+    @Override
+    public void set(double number) {
+        add(number);
+    }
+
+    @Override
+    public void set(boolean truth) {
+        add(truth ? 1L : 0L);
+    }
+
+    @Override
+    public void multi(int count) {
+        List<@Nullable Object> list = new ArrayList<>();
+        add(count < 0 ? null : list);
+        open.push(list);
+    }
+
+    /** Lettuce calls this after each element, with the number of lists that are still open. */
+    @Override
+    public void complete(int depth) {
+        while (open.size() > depth) open.pop();
+    }
+
+    @SuppressWarnings("NullAway") // Lettuce has no annotations, and allows null.
+    private void add(@Nullable Object value) {
+        if (open.isEmpty()) output = value;
+        else open.getFirst().add(value);
+    }
+}
