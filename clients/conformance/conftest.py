@@ -28,9 +28,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     setups = [name for name in chosen if not mark or name in mark.args]
     first, *others = os.environ["SERVERS"].split()
     more = [(program, setup) for program in others for setup in setups]
-    if more and not os.environ.get("EVERYTHING"):
+    if setups and not os.environ.get("EVERYTHING"):
         choice = random.Random(f"{os.environ['ROTATION']} {metafunc.function.__name__}")
-        more = choice.sample(more, choice.randint(0, 1))
+        more = choice.sample(more, choice.randint(0, min(1, len(more))))
+        if os.environ.get("SAMPLE"):
+            setups, more = [choice.choice(setups)], []
     places = [(first, setup) for setup in setups] + more
     names = [f"{setup}-{Path(program).name}" for program, setup in places]
     metafunc.parametrize("scene", places, ids=names, indirect=True)
