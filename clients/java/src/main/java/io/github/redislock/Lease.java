@@ -167,6 +167,7 @@ final class Lease implements Audience.Listener {
 
     @Override
     public void interrupt(String reason) {
+        thread = null; // The lock of a main thread that has ended must get the short lease too.
         if (isHeld()) isDismissed = lose(reason, null);
     }
 

@@ -164,10 +164,14 @@ final class Line {
     }
 
     private void dispatch(StatefulRedisConnection<String, String> connection, Call call) {
-        call.request.apply(connection).whenComplete((value, error) -> {
-            Answer answer = error == null ? new Answer(value, null) : Answer.of(error);
-            loop.run(() -> onAnswer(call, answer));
-        });
+        try {
+            call.request.apply(connection).whenComplete((value, error) -> {
+                Answer answer = error == null ? new Answer(value, null) : Answer.of(error);
+                loop.run(() -> onAnswer(call, answer));
+            });
+        } catch (RuntimeException | LinkageError e) {
+            loop.run(() -> close(Answer.of(e)));
+        }
     }
 
     private void onAnswer(Call call, Answer answer) {

@@ -21,6 +21,8 @@ final class Link {
     /** The first connection loads the classes of Lettuce and Netty, which takes seconds on a busy machine. */
     private static final int FIRST_CONNECTION_MS = 20_000;
 
+    private static final String IN_CLUSTER =
+            "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient";
     private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
     private static final int REFRESH_MS = 1000;
@@ -141,11 +143,7 @@ final class Link {
                 if (slot >= 0 && hops > 0 && !asking && !answer.failed()) moved.put(slot, address);
                 then.accept(answer);
             } else if (slot < 0) {
-                then.accept(
-                        new Answer(
-                                null,
-                                new RedisCommandExecutionException(
-                                        "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient")));
+                then.accept(new Answer(null, new RedisCommandExecutionException(IN_CLUSTER)));
             } else {
                 refreshMap();
                 String host = redirection.group(2);
@@ -174,13 +172,12 @@ final class Link {
     private void refreshMap() {
         if (Loop.now() < nextRefresh) return;
         nextRefresh = Loop.NEVER;
-        loop.outside.execute(() -> {
-            boolean isFresh = driver.refreshMap();
-            loop.run(() -> {
-                if (isFresh) moved.clear();
-                nextRefresh = Loop.now() + REFRESH_MS;
-            });
-        });
+        var refresh = CompletableFuture.supplyAsync(driver::refreshMap, loop.outside);
+        driver.track(refresh);
+        refresh.thenAccept(isFresh -> loop.run(() -> {
+            if (isFresh) moved.clear();
+            nextRefresh = Loop.now() + REFRESH_MS;
+        }));
     }
 
     private boolean isSound(String address) {

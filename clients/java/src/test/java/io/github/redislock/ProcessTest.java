@@ -50,6 +50,13 @@ class ProcessTest extends Scene {
     }
 
     @Test
+    void theLockOfMainEndsSoonAfterTheProgram() throws Exception {
+        assertEquals(0, start(System.getProperty("java.home"), "main-ends").waitFor());
+        assertEquals(1, server.calls("lock.acquire"));
+        expectFree("k");
+    }
+
+    @Test
     void closeEndsTheThreads() throws Exception {
         assertEquals(
                 "done",

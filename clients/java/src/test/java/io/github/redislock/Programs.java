@@ -18,6 +18,7 @@ final class Programs {
         Locks locks = Locks.connect(arguments[1]);
         switch (arguments[0]) {
             case "slow-shutdown" -> slowShutdown(locks);
+            case "main-ends" -> locks.lock("k", Scene.LONG).lock();
             case "virtual-threads" -> virtualThreads(locks);
             default -> threadsEnd(locks);
         }
