@@ -185,6 +185,15 @@ def test_a_missing_module_and_another_version(site: Site) -> None:
     assert "FAIL connection" in faults(site)
 
 
+@pytest.mark.skipif(not (ROOT / "target/servers/redis-8.8").exists(), reason="`make servers` downloads it")
+def test_io_threads_that_reply_before_the_aof(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REDIS_SERVER", str(ROOT / "target/servers/redis-8.8"))
+    site.use(*GOOD, "appendfsync always", "io-threads 1")
+    assert "WARN appendfsync" not in faults(site)
+    site.use(*GOOD, "appendfsync always", "io-threads 2")
+    assert "io-threads 1" in faults(site)["WARN appendfsync"]["fix"]
+
+
 def test_confirmed_grants_need_two_replicas_with_the_same_settings(site: Site) -> None:
     servers = [site.use(*CONFIRMED)]
     for replicas in 0, 1:

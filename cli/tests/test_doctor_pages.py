@@ -45,7 +45,7 @@ OWN_TESTS = {
     "port": "test_dead_sentinels",
     "monitor": "test_dead_sentinels",
     "resolve-hostnames": "test_a_replica_that_announces_a_name",
-    "io-threads": "test_a_missing_module_and_another_version",  # It matters only while the versions differ.
+    "io-threads": "test_io_threads_that_reply_before_the_aof",
     "loadmodule": "test_a_start_that_will_fail",
 }
 

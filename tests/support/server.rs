@@ -191,9 +191,12 @@ impl Server {
             "enable-debug-command yes".into(),
             "protected-mode no".into(),
             "repl-diskless-sync no".into(),
-            // Newer servers run more of their code on I/O threads than older ones.
-            "io-threads 4".into(),
         ];
+        // Newer servers run more of their code on I/O threads than older ones. But Redis 8.8 then
+        // replies before it has written the AOF.
+        if !self.settings.iter().any(|line| line == "appendfsync always") {
+            lines.push("io-threads 4".into());
+        }
         if with_module {
             let module = self.module.clone().unwrap_or_else(module);
             lines.push(format!("loadmodule {}", module.display()));

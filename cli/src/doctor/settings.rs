@@ -30,8 +30,19 @@ pub fn appendfsync(facts: &Facts) -> Option<Finding> {
         }
         "no" => warn("a crash can lose half a minute of grants", "CONFIG SET appendfsync everysec"),
         "everysec" => pass("everysec: a crash can lose the last two seconds of the AOF"),
+        _ if replies_early(facts) == Some(true) => warn(
+            "with io-threads, this server can reply before it has written the AOF",
+            "set io-threads 1 in redis.conf, and restart the server",
+        ),
         other => pass(other),
     })
+}
+
+/// Redis 8.8 does so, and 8.0 does not. Valkey reports the version 7.2.
+fn replies_early(facts: &Facts) -> Option<bool> {
+    let version = facts.text("redis_version")?;
+    let mut numbers = version.split('.').map(|it| it.parse::<u32>().ok());
+    Some((numbers.next()??, numbers.next()??) > (8, 0) && facts.number("io-threads")? > 1)
 }
 
 pub fn preamble(facts: &Facts) -> Option<Finding> {
