@@ -89,9 +89,8 @@ async def work_async(locks: AsyncLocks) -> None:
 
 async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
     counts = dict.fromkeys(["ok", "taken", "lost", "cancelled", "error"], 0)
-    if int(given["callers"]) >= 1000:
-        # Each thread that waits for the interpreter wakes up every 5 ms, which can take all cores of a busy machine.
-        sys.setswitchinterval(0.2)
+    # Each thread that waits for the interpreter wakes up at this interval. A thousand can take all cores.
+    sys.setswitchinterval(0.2 if int(given["callers"]) >= 1000 else 0.005)
 
     def turn(locks: Locks, key: str, limit: float | None) -> None:
         with locks.lock(key, wait=limit) as hold:  # Nothing else cancels the wait of a thread.
