@@ -64,7 +64,8 @@ final class Requests {
 
     /** UTF-8 turns each lone surrogate into a question mark, so two such keys could be one lock. */
     static String checked(String key) {
-        for (int index = 0; index < Objects.requireNonNull(key, "key").length(); ) {
+        Objects.requireNonNull(key, "key");
+        for (int index = 0; index < key.length(); ) {
             int point = key.codePointAt(index);
             if (Character.getType(point) == Character.SURROGATE) {
                 throw new IllegalArgumentException(
