@@ -1,5 +1,6 @@
-//! Ann changes between writing and reading across a failover with quarantine. She follows the rules
-//! of docs/COMMANDS.md, and any reply can be lost. Ben tries to get the lock on either server.
+//! A model of LOCK.CHANGE during a failover with quarantine. Ann switches her hold between exclusive
+//! and shared, and follows the rules in docs/COMMANDS.md. Ben requests the lock from both servers.
+//! The network can lose any reply.
 
 use super::{KEY, Side, at};
 use crate::support::server::Server;
@@ -43,7 +44,7 @@ enum Turn {
     Pass,
 }
 
-/// What an owner counts on.
+/// The mode and the remaining lease that an owner assumes for its hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Belief {
     mode: Mode,

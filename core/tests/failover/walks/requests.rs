@@ -56,7 +56,7 @@ impl Group {
         self.clients.connections.last_mut().expect("it was just added")
     }
 
-    /// Returns one of `choices` modes, of which all but two are exclusive.
+    /// Returns SHARED or LIMIT 2, each with a chance of 1 in `choices`, and otherwise exclusive.
     fn mode(&mut self, choices: usize) -> Mode {
         let modes = [Mode::SHARED, Mode::limit(2).expect("it is in range")];
         modes.get(self.random.usize(..choices)).copied().unwrap_or(Mode::EXCLUSIVE)

@@ -19,8 +19,8 @@ import org.slf4j.LoggerFactory;
 
 /**
  * Runs tasks one after the other. The state of waits, holds and connections changes only in such tasks, so it needs no
- * mutex. The loop has no thread: whoever finds it idle runs the tasks, which saves two thread switches for each command.
- * So a task must never block, or call the user's code.
+ * mutex. The loop has no thread of its own. A thread that adds a task to an idle loop also runs the queued tasks. This
+ * saves two thread switches for each command. A task must never block, or call the user's code.
  */
 final class Loop {
     static final Logger LOG = LoggerFactory.getLogger(Locks.class);
