@@ -7,7 +7,8 @@ import pytest
 from conftest import Run
 from servers import Server, eventually
 
-TERMINATE = "os.kill(os.getpid(), signal.SIGTERM); time.sleep(30)"
+TERMINATE = "signal.raise_signal(signal.SIGTERM); time.sleep(30)"
+GEVENT = "from gevent import monkey; monkey.patch_all(ssl=False)"
 SLOW_ENDS = [
     f"die = os.kill; os.kill = lambda *a: (time.sleep(0.2), die(*a)); redislock.handle_signals(); {TERMINATE}",
     "",
@@ -54,7 +55,7 @@ def test_no_release_while_a_thread_works(run: Run, server: Server, end: str) -> 
     eventually("released", lambda: server.call("DBSIZE") == 0)
 
 
-@pytest.mark.parametrize("start", ["", "from gevent import monkey; monkey.patch_all(ssl=False)"], ids=["", "gevent"])
+@pytest.mark.parametrize("start", ["", GEVENT], ids=["", "gevent"])
 @pytest.mark.parametrize(
     "end", [TERMINATE, "", f"previous = signal.signal(15, lambda *a: previous(*a)); {TERMINATE}"], ids=range(3)
 )
@@ -71,13 +72,38 @@ def test_end_frees_all_but_at_least(run: Run, server: Server, start: str, end: s
     assert server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
 
 
-@pytest.mark.parametrize("start", ["", "from gevent import monkey; monkey.patch_all(ssl=False)"], ids=["", "gevent"])
+@pytest.mark.parametrize("start", ["", GEVENT], ids=["", "gevent"])
 def test_frozen_server_does_not_keep_the_process(run: Run, server: Server, start: str) -> None:
-    process = run(f"{start}\nlocks.acquire('k'); print('held'); time.sleep(600)")
+    # The sleeps are short, because Python is late for a signal that arrives in the instant before a sleep.
+    process = run(f"{start}\nlocks.acquire('k'); print('held')\nfor _ in range(6000): time.sleep(0.1)")
     process.read("held")
     server.freeze()
     process.process.terminate()
     assert process.wait() == -signal.SIGTERM
+
+
+def test_signal_in_a_greenlet_that_the_release_needs(run: Run) -> None:
+    process = run(f"""
+        import _thread, socket
+        mutex = _thread.allocate_lock()  # gevent's resolver has one of this kind.
+        {GEVENT}
+        locks.acquire("k")
+        with mutex:
+            socket.getaddrinfo = lambda *_: mutex.acquire()
+            {TERMINATE}
+        """)
+    assert process.wait() == -signal.SIGTERM
+
+
+def test_threads_of_the_package_take_no_signal(run: Run) -> None:
+    process = run("""
+        blocked = lambda: signal.pthread_sigmask(signal.SIG_BLOCK, [])
+        connect, masks = redis.Connection.connect, []
+        redis.Connection.connect = lambda self: (masks.append(blocked()), connect(self))
+        with locks.lock("k"):
+            assert masks[0] == {signal.SIGTERM, signal.SIGINT} and not blocked()
+        """)
+    assert process.wait() == 0
 
 
 @pytest.mark.skipif((3, 12) <= sys.version_info < (3, 13), reason="no thread starts after the end of main")

@@ -14,7 +14,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any, Protocol
 
-from ._lane import start_thread
+from ._native import start_thread
 
 # Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs the other one.
 time_limit = importlib.import_module("asyncio" if sys.version_info >= (3, 11, 3) else "async_timeout").timeout

@@ -1,11 +1,9 @@
 """Frees locks and positions in queues when the process ends, but not while a thread can still work."""
 
-import _thread
 import atexit
 import os
 import signal
 import threading
-import time
 import weakref
 from collections import defaultdict
 from contextlib import suppress
@@ -16,6 +14,7 @@ from ._claim import CANCEL, Claim
 from ._client import Address
 from ._clock import now
 from ._link import Link
+from ._native import unpatched
 from ._options import milliseconds
 
 MASTER_TIME = 0.4  # to connect to a master, and again for its replies
@@ -119,13 +118,13 @@ def _on_signal(number: int, _: object) -> None:
     signal.signal(number, signal.SIG_DFL)
     for link in list(_links):
         link.halted = True
-    # This thread may have been interrupted inside an event loop. Thread.start would wait, which gevent forbids here.
+    # The interrupted code may run an event loop, or hold a mutex that `end` needs. So `end` gets a real thread.
     try:
-        _thread.start_new_thread(end, ())
+        unpatched("_thread", "start_new_thread")(end, ())
     except RuntimeError:
         end()
-    with suppress(Exception):  # The hub of gevent cannot sleep. It runs `end` after the return.
-        time.sleep(SIGNAL_TIME)
+    with suppress(Exception):  # Another library may have replaced `sleep` with one that its event loop cannot call.
+        unpatched("time", "sleep")(SIGNAL_TIME)
         signal.raise_signal(number)
 
 

@@ -8,15 +8,12 @@ from collections import deque
 from collections.abc import Callable
 
 from ._clock import LONGEST_SLEEP, now
+from ._native import start_thread
 
 THREADS = 8
 IDLE_TIME = 3.0
 
 Job = Callable[[], None]
-
-
-def start_thread(job: Job) -> None:
-    threading.Thread(target=job, name="redislock", daemon=True).start()
 
 
 class Lane:

@@ -7,8 +7,9 @@ from typing import Any, Protocol
 from ._client import Address
 from ._clock import now
 from ._errors import code, doubts_master, is_temporary
-from ._lane import IDLE_TIME, start_thread
+from ._lane import IDLE_TIME
 from ._masters import Cluster
+from ._native import start_thread
 from ._owners import new_owner
 from ._servers import GLANCE, Servers
 

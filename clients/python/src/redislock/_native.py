@@ -1,0 +1,28 @@
+"""Threads that get along with signals, and with gevent."""
+
+import importlib
+import signal
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+
+def unpatched(module: str, name: str) -> Any:
+    """Returns a function of the standard library as it was before gevent replaced it."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey.get_original(module, name) if monkey else getattr(importlib.import_module(module), name)
+
+
+def start_thread(job: Callable[[], None]) -> None:
+    """The thread leaves SIGTERM and SIGINT to others. If it took one, a sleeping main thread would run no handler."""
+    thread = threading.Thread(target=job, name="redislock", daemon=True)
+    is_greenlet = threading.get_ident is not unpatched("threading", "get_ident")
+    if is_greenlet or not hasattr(signal, "pthread_sigmask"):
+        return thread.start()
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+    try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGINT])
+        return thread.start()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
