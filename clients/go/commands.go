@@ -26,6 +26,7 @@ type reply struct {
 	number   int64
 	err      error
 	channel  string // the argument of NOTIFY, or ""
+	renamed  bool   // a hook has changed the key
 }
 
 // call is a lock command without its keys, and the way to send it.
@@ -59,15 +60,13 @@ func (r *request) run(ctx context.Context, c call, channel string) reply {
 	_ = c.via(ctx, command{cmd, c.once})
 	answer.number, answer.err = cmd.Int64()
 	answer.answered = now()
+	answer.renamed = cmd.Args()[position] != any(r.keys[0])
 
 	understood := answer.err == nil || answer.err == redis.Nil
 	if understood {
 		r.client.reached.Store(true)
 	}
 	r.client.prompt.Store(understood && answer.answered < answer.asked.add(promptly))
-	if cmd.Args()[position] != any(r.keys[0]) {
-		r.client.rewrites.Store(true)
-	}
 	return answer
 }
 

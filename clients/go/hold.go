@@ -109,7 +109,7 @@ func (h *hold) keepAlive() {
 			// Every second try uses the user's client, which follows redirections, and may connect through a hook.
 			via := h.client.redis.Process
 			if tries%2 == 0 {
-				via = links.ownWay(h.request)
+				via = links.ownWay(h)
 			}
 			h.extend(running, via, replies)
 			tries, unanswered = tries+1, unanswered+1

@@ -108,11 +108,11 @@ func (ls *links) reloadSlots() {
 
 // ownWay returns a function that sends commands through the pool for extensions. If there can be no such pool, the
 // function uses the user's client.
-func (ls *links) ownWay(r *request) redis.ProcessHook {
+func (ls *links) ownWay(h *hold) redis.ProcessHook {
 	send := ls.redis.Process
-	ls.with(ls.life, r, func(l *link) {
+	ls.with(ls.life, h.request, func(l *link) {
 		// The hooks of a cluster or a ring are out of reach, and a command with another key would report a loss.
-		if l.orphan || r.client.rewrites.Load() && ls.redis != redis.UniversalClient(l.master) {
+		if l.orphan || h.grant.renamed && ls.redis != redis.UniversalClient(l.master) {
 			return
 		}
 		if l.pool == nil {

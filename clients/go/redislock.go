@@ -31,9 +31,8 @@ type Client struct {
 	open  context.Context // ends when Close begins
 	close context.CancelFunc
 
-	reached  atomic.Bool // the server has answered at least once
-	prompt   atomic.Bool // the last reply has come at once
-	rewrites atomic.Bool // a hook changes the keys of commands
+	reached atomic.Bool // the server has answered at least once
+	prompt  atomic.Bool // the last reply has come at once
 }
 
 // New returns a [Client] that requests its locks through r. The default options apply to all locks of the Client.
