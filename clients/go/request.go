@@ -152,7 +152,6 @@ func (r *request) queue(ctx context.Context) reply {
 			missed = pause == time.Second
 		case <-ctx.Done():
 		case <-r.client.open.Done():
-			r.pending = true
 			return reply{err: ErrClosed}
 		}
 		if ctx.Err() != nil {

@@ -12,8 +12,6 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -134,43 +132,40 @@ func work(ctx context.Context, locks *redislock.Client, key string, token int64,
 }
 
 func crowd(ctx context.Context, locks *redislock.Client, args arguments) {
-	counts := map[string]*atomic.Int64{"ok": {}, "taken": {}, "lost": {}, "cancelled": {}, "error": {}}
-	turn := func(key string) {
+	turn := func(key string) error {
 		waiting, cancel := context.WithCancel(ctx)
 		defer cancel()
 		if args["cancel"] != "" {
 			time.AfterFunc(rand.N(args.time("cancel")), cancel)
 		}
-		err := locks.Do(waiting, key, func(ctx context.Context, token int64) error {
+		return locks.Do(waiting, key, func(ctx context.Context, token int64) error {
 			if args["log"] == "" {
 				return nil
 			}
 			return locks.Guard(ctx, key, token, "RPUSH", args["log"], token).Err()
 		})
-		if errors.Is(err, context.Canceled) && !errors.Is(err, redislock.ErrLost) {
-			counts["cancelled"].Add(1)
-		} else if kind := kindOf(err); kind != "error" && counts[kind] != nil {
-			counts[kind].Add(1)
-		} else if counts["error"].Add(1) == 1 {
-			log.Print(err)
-		}
 	}
-	var callers sync.WaitGroup
-	for caller := range args.number("callers") {
-		callers.Add(1)
+	callers, turns := args.number("callers"), args.number("turns")
+	results, counts := make(chan error, callers*turns), map[string]int{}
+	for caller := range callers {
 		go func() {
-			defer callers.Done()
-			for range args.number("turns") {
-				turn(strings.ReplaceAll(args["key"], "#", strconv.Itoa(caller)))
+			for range turns {
+				results <- turn(strings.ReplaceAll(args["key"], "#", strconv.Itoa(caller)))
 			}
 		}()
 	}
-	callers.Wait()
-	line := "crowd"
-	for _, kind := range []string{"ok", "taken", "lost", "cancelled", "error"} {
-		line += fmt.Sprintf(" %s=%d", kind, counts[kind].Load())
+	for range callers * turns {
+		err := <-results
+		if kind := kindOf(err); kind != "lost" && errors.Is(err, context.Canceled) {
+			counts["cancelled"]++
+		} else if kind == "ok" || kind == "taken" || kind == "lost" {
+			counts[kind]++
+		} else if counts["error"]++; counts["error"] == 1 {
+			log.Print(err)
+		}
 	}
-	fmt.Println(line)
+	fmt.Printf("crowd ok=%d taken=%d lost=%d cancelled=%d error=%d\n",
+		counts["ok"], counts["taken"], counts["lost"], counts["cancelled"], counts["error"])
 }
 
 func readLines() <-chan string {
