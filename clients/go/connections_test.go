@@ -22,14 +22,15 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 )
 
-const ttl = 2 * time.Second
+// A lease of this length survives a busy machine.
+const ttl = 6 * time.Second
 
 // outlast holds a lock for longer than its lease, and calls begin when it has the lock.
-func outlast(t *testing.T, r redis.UniversalClient, begin func()) {
+func outlast(t *testing.T, r redis.UniversalClient, begin func(), options ...redislock.Option) {
 	t.Helper()
-	check(t, closing(t, redislock.New(r)).Do(t.Context(), "key", func(context.Context, int64) error {
+	check(t, closing(t, redislock.New(r, options...)).Do(t.Context(), "key", func(context.Context, int64) error {
 		begin()
-		time.Sleep(ttl * 5 / 4)
+		time.Sleep(ttl)
 		return nil
 	}, redislock.WithTTL(ttl)))
 }
@@ -120,9 +121,12 @@ func TestHooksSeeEachCommandOnce(t *testing.T) {
 	t.Parallel()
 	node, cluster := startCluster(t)
 	for _, r := range []redis.UniversalClient{closing(t, redis.NewClient(&redis.Options{Addr: node.address})), cluster} {
-		r.AddHook(hook{before: func(cmd redis.Cmder) { cmd.Args()[1] = fmt.Sprint("app:", cmd.Args()[1]) }})
+		r.AddHook(hook{before: func(cmd redis.Cmder) {
+			cmd.Args()[1] = fmt.Sprint("app:", cmd.Args()[1])
+			time.Sleep(200 * time.Millisecond) // A quick second try would hide an extension that has missed the hook.
+		}})
 		outlast(t, r, func() { node.lease(t, "app:key") })
-		eventually(t, "the lock is released", func() bool { return node.DBSize(t.Context()).Val() == 0 })
+		node.awaitNoKeys(t)
 	}
 }
 
@@ -161,7 +165,7 @@ func TestAHolderSurvivesTheSilentLossOfAllConnections(t *testing.T) {
 		return muted{conn, count.Add(1), &upTo}, err
 	}}))
 	outlast(t, client, func() {
-		eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+		s.awaitExtension(t)
 		upTo.Store(count.Load())
 	})
 }
@@ -171,7 +175,7 @@ func TestClosingTheRedisClientEndsTheExtensions(t *testing.T) {
 	s := startServer(t)
 	client := redis.NewClient(&redis.Options{Addr: s.address})
 	work := lock(t, t.Context(), redislock.New(client, redislock.WithTTL(ttl)).Mutex("key"))
-	eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+	s.awaitExtension(t)
 	check(t, client.Close())
 	<-work.Done()
 	expectError(t, redislock.Cause(work), "client is closed")

@@ -60,6 +60,17 @@ func (s *server) awaitWaiters(t *testing.T, key string, count int64) {
 	eventually(t, "the queue has the expected length", func() bool { return s.lockInfo(t, key)["waiters"] == count })
 }
 
+func (s *server) awaitNoKeys(t *testing.T) {
+	t.Helper()
+	eventually(t, "all locks are free", func() bool { return s.DBSize(t.Context()).Val() == 0 })
+}
+
+// awaitExtension waits until a holder has all its connections.
+func (s *server) awaitExtension(t *testing.T) {
+	t.Helper()
+	eventually(t, "a lease is extended", func() bool { return s.calls(t, "lock.extend") > 0 })
+}
+
 // lease returns what is left of the lease of the first holder.
 func (s *server) lease(t *testing.T, key string) time.Duration {
 	t.Helper()

@@ -13,9 +13,10 @@ import (
 	"weak"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
 )
 
-func TestALossKeepsBothErrorsAndIsLogged(t *testing.T) {
+func TestAnExpiredLeaseKeepsBothErrorsAndTheCooldownAndIsLogged(t *testing.T) {
 	t.Parallel()
 	s, failed := startServer(t), errors.New("the job has failed")
 	s.forbid(t, "lock.extend")
@@ -24,10 +25,14 @@ func TestALossKeepsBothErrorsAndIsLogged(t *testing.T) {
 	logger := redislock.WithLogger(slog.New(slog.NewTextHandler(closing(t, file), nil)))
 	err = redislock.New(s.Client, logger).Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
 		<-ctx.Done()
+		eventually(t, "the lease expires", func() bool { return s.Do(t.Context(), "LOCK.FENCE", "key").Err() == redis.Nil })
 		return failed
-	}, redislock.WithTTL(ttl))
+	}, redislock.WithTTL(ttl), redislock.WithCooldown(time.Hour))
 	expectKind(t, err, redislock.ErrLost, failed)
-	expectError(t, err, "NOPERM")
+	time.Sleep(300 * time.Millisecond) // After the lease, a release would run in the background.
+	if s.Exists(t.Context(), "key").Val() != 1 {
+		t.Error("the cooldown has ended")
+	}
 	log, err := os.ReadFile(file.Name())
 	check(t, err)
 	if !strings.Contains(string(log), `level=WARN msg="redislock: a lease could not be extended" keys=[key]`) {
@@ -61,7 +66,7 @@ func TestCloseEndsWaitsHoldsAndGoroutines(t *testing.T) {
 	mutex := locks.Mutex("key")
 	work := lock(t, t.Context(), mutex)
 	waits := inBackground(t.Context(), locks, "key")
-	eventually(t, "the holder has all its connections", func() bool { return s.calls(t, "lock.extend") > 0 })
+	s.awaitExtension(t)
 	check(t, locks.Close())
 	<-work.Done()
 	expectError(t, redislock.Cause(work), "the Client was closed")

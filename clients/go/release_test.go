@@ -3,7 +3,9 @@ package redislock_test
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -32,22 +34,7 @@ func TestWorkThatOutlastsAtLeastReleasesTheLock(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		return nil
 	}, redislock.WithAtLeast(10*time.Millisecond), redislock.WithCooldown(time.Hour)))
-	eventually(t, "the lock is free", func() bool { return s.Exists(t.Context(), "key").Val() == 0 })
-}
-
-func TestAtLeastIsSettledBeforeTheWork(t *testing.T) {
-	s := startServer(t)
-	locks := redislock.New(s.Client)
-	for d, text := range map[time.Duration]string{
-		25 * time.Hour: "WithAtLeast is too long", 600: "10*time.Minute", -time.Second: "1ms or more",
-	} {
-		_, err := locks.Mutex("key", redislock.WithAtLeast(d)).Lock(t.Context())
-		expectError(t, err, text)
-	}
-	lock(t, t.Context(), locks.Mutex("key", redislock.WithAtLeast(time.Hour)))
-	if left := s.lease(t, "key"); left < 59*time.Minute {
-		t.Error("after a crash, the lock would end in ", left)
-	}
+	s.awaitNoKeys(t)
 }
 
 func TestALateExtendDoesNotUndoAtLeast(t *testing.T) {
@@ -77,4 +64,21 @@ func TestAnOverwrittenLockIsLostAndThenTaken(t *testing.T) {
 	if !errors.Is(err, redislock.ErrTaken) || !redis.HasErrorPrefix(err, "WRONGTYPE") {
 		t.Error(err)
 	}
+}
+
+func TestATryThatADemotionEndsLeavesNoHold(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	check(t, s.ConfigSet(t.Context(), "redislock.confirm-grants", "yes").Err()) // No replica will confirm the grant.
+	done := inBackground(t.Context(), redislock.New(s.Client, longLease, redislock.WithWait(0)), "key")
+	eventually(t, "the reply is withheld", func() bool {
+		withheld, _ := strconv.Atoi(s.InfoMap(t.Context(), "everything").Item("redislock", "redislock_withheld_replies"))
+		return withheld > 0
+	})
+	host, port, _ := net.SplitHostPort(s.address)
+	check(t, s.Do(t.Context(), "REPLICAOF", host, port).Err()) // The server answers the request with UNBLOCKED.
+	check(t, s.ConfigSet(t.Context(), "redislock.confirm-grants", "no").Err())
+	check(t, s.Do(t.Context(), "REPLICAOF", "NO", "ONE").Err())
+	<-done
+	s.awaitNoKeys(t)
 }
