@@ -1,6 +1,7 @@
 package redsync
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -69,9 +70,7 @@ func (m *Mutex) Lock() error { return m.LockContext(context.Background()) }
 func (m *Mutex) LockContext(ctx context.Context) error { return m.lock(ctx, m.tries) }
 
 func (m *Mutex) lock(ctx context.Context, tries int) error {
-	if ctx == nil {
-		ctx = context.Background()
-	}
+	ctx = orBackground(ctx)
 	prefix, err := m.genValue()
 	if err != nil {
 		return err
@@ -134,7 +133,7 @@ func (m *Mutex) Unlock() (bool, error) { return m.UnlockContext(context.Backgrou
 
 // UnlockContext is like Unlock.
 func (m *Mutex) UnlockContext(ctx context.Context) (bool, error) {
-	released, err := m.release(context.WithoutCancel(ctx), m.value)
+	released, err := m.release(context.WithoutCancel(orBackground(ctx)), m.value)
 	if len(released) >= m.quorum {
 		return true, nil
 	}
@@ -239,6 +238,9 @@ func (m *Mutex) abandon(ctx context.Context, value string) {
 
 // timeout returns the maximum time to wait for a reply.
 func (m *Mutex) timeout() time.Duration { return time.Duration(float64(m.expiry) * m.timeoutFactor) }
+
+// orBackground replaces a nil context, which the original redsync accepts.
+func orBackground(ctx context.Context) context.Context { return cmp.Or(ctx, context.Background()) }
 
 var genValue = sync.OnceValues(func() (string, error) {
 	host, _ := os.Hostname()

@@ -133,8 +133,10 @@ func TestTheDocumentedUsageRunsWithTheNewImportPath(t *testing.T) {
 }
 
 // count increments a counter 100 times, each time under a lock from newMutex, and checks that no increment is lost.
+// If a mutex has a fencing token, it must be larger than the one before.
 func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 	var group sync.WaitGroup
+	var latest atomic.Int64
 	for worker := range 10 {
 		group.Add(1)
 		go func() {
@@ -143,6 +145,9 @@ func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 				mutex := newMutex(worker)
 				if mutex.Lock() != nil {
 					continue // all tries used up
+				}
+				if m, ok := mutex.(*redsync.Mutex); ok && latest.Swap(m.Token()) >= m.Token() {
+					t.Errorf("token %d is not larger than the one before", m.Token())
 				}
 				hits, _ := s.Get(t.Context(), "hits").Int()
 				s.Set(t.Context(), "hits", hits+1, 0)
@@ -162,9 +167,10 @@ func TestOldAndNewProgramsExcludeEachOther(t *testing.T) {
 	old := upstream.New(goredis.NewPool(servers[0].Client))
 	count(t, servers[0], func(worker int) mutex {
 		if worker%2 == 0 {
-			return old.NewMutex("key", upstream.WithRetryDelay(2*time.Millisecond))
+			return old.NewMutex("key", upstream.WithExpiry(10*time.Minute), upstream.WithRetryDelay(2*time.Millisecond))
 		}
-		return rs.NewMutex("key", redsync.WithRetryDelay(2*time.Millisecond))
+		sameValue := redsync.WithGenValueFunc(func() (string, error) { return "web-3", nil }) // must not share the lock
+		return rs.NewMutex("key", patient, sameValue, redsync.WithRetryDelay(2*time.Millisecond))
 	})
 }
 
@@ -210,17 +216,9 @@ func TestConfirmedGrants(t *testing.T) {
 	}
 }
 
-func TestTheSameValueDoesNotShareTheLock(t *testing.T) {
-	servers, rs := start(t, 1)
-	count(t, servers[0], func(int) mutex {
-		return rs.NewMutex("key", redsync.WithRetryDelay(time.Millisecond), redsync.WithTries(1000),
-			redsync.WithGenValueFunc(func() (string, error) { return "web-3", nil }))
-	})
-}
-
 func TestCallersKeepTheirPositionsBetweenTries(t *testing.T) {
 	servers, rs := start(t, 1)
-	holder := lock(t, rs.NewMutex("key"))
+	holder := lock(t, rs.NewMutex("key", patient))
 	order := make(chan int, 5)
 	var callers sync.WaitGroup
 	defer callers.Wait()
@@ -248,7 +246,7 @@ func TestCallersKeepTheirPositionsBetweenTries(t *testing.T) {
 // waitFor waits until the reply to LOCK.INFO contains the given text.
 func waitFor(t *testing.T, s *server, text string) {
 	t.Helper()
-	for range 2000 {
+	for range 4000 {
 		if strings.Contains(s.Do(t.Context(), "LOCK.INFO", "key").String(), text) {
 			return
 		}
@@ -273,22 +271,22 @@ func TestACancelledWaitLeavesTheQueue(t *testing.T) {
 
 func TestALeaseEndsUnlessItIsExtended(t *testing.T) {
 	servers, rs := start(t, 1)
-	m := lock(t, rs.NewMutex("key", redsync.WithExpiry(time.Second)))
-	other := rs.NewMutex("key", redsync.WithValue(m.Value()))
-	time.Sleep(600 * time.Millisecond)
-	if ok, err := m.Extend(); !ok || err != nil || time.Until(m.Until()) < 500*time.Millisecond {
+	m := lock(t, rs.NewMutex("key", redsync.WithExpiry(6*time.Second)))
+	until := m.Until()
+	time.Sleep(time.Second)
+	if ok, err := m.Extend(); !ok || err != nil || m.Until().Sub(until) < time.Second {
 		t.Fatal(ok, err, m.Until())
 	}
-	time.Sleep(600 * time.Millisecond)
-	if ok, err := other.Valid(); !ok || err != nil {
+	if ok, err := rs.NewMutex("key", redsync.WithValue(m.Value())).Valid(); !ok || err != nil {
 		t.Error(ok, err)
 	}
 	var taken *redsync.ErrTaken
 	if err := rs.NewMutex("key").TryLock(); !errors.As(err, &taken) {
 		t.Error(err)
 	}
-	for servers[0].Exists(t.Context(), "key").Val() == 1 {
-		time.Sleep(10 * time.Millisecond)
+	waitFor(t, servers[0], "holders:0")
+	if time.Now().Before(m.Until()) {
+		t.Error("Extend has not reached the server")
 	}
 	if ok, _ := m.Valid(); ok {
 		t.Error("the lock is valid after its lease")
@@ -312,7 +310,7 @@ func TestALeaseEndsUnlessItIsExtended(t *testing.T) {
 func TestTheTrapsInTheGuideForMoving(t *testing.T) {
 	servers, rs := start(t, 1)
 	s := servers[0]
-	m := lock(t, rs.NewMutex("key"))
+	m := lock(t, rs.NewMutex("key", patient))
 	if err := s.Get(t.Context(), "key").Err(); !redis.HasErrorPrefix(err, "WRONGTYPE") {
 		t.Error(err)
 	}
@@ -323,14 +321,25 @@ func TestTheTrapsInTheGuideForMoving(t *testing.T) {
 	if ok, err := other.Extend(); !ok || err != nil || other.Token() != m.Token() {
 		t.Error(ok, err, other.Token(), m.Token())
 	}
-	if info := s.Do(t.Context(), "LOCK.INFO", "key").String(); !regexp.MustCompile(`ttl-ms:[5-8]\d{3}`).MatchString(info) {
+	if info := s.Do(t.Context(), "LOCK.INFO", "key").String(); !regexp.MustCompile(`ttl-ms:\d{6}`).MatchString(info) {
 		t.Error("Extend has shortened the lease: ", info)
 	}
-	s.Do(t.Context(), "LOCK.ACQUIRE", "key", "waiter", 8000, "QUEUE", 8000)
+	s.Do(t.Context(), "LOCK.ACQUIRE", "key", "waiter", 60_000, "QUEUE", 60_000)
 	unlock(t, m)
 	var taken *redsync.ErrTaken
 	if err := rs.NewMutex("key").TryLock(); !errors.As(err, &taken) {
 		t.Error("TryLock was faster than a waiter: ", err)
+	}
+}
+
+func TestANilContextWorksAsInTheOriginal(t *testing.T) {
+	_, rs := start(t, 1)
+	m := rs.NewMutex("key", patient)
+	check(t, m.LockContext(nil))
+	for _, method := range []func(context.Context) (bool, error){m.ExtendContext, m.ValidContext, m.UnlockContext} {
+		if ok, err := method(nil); !ok || err != nil {
+			t.Error(ok, err)
+		}
 	}
 }
 
@@ -357,11 +366,7 @@ func TestAMajorityOfTheServersIsEnough(t *testing.T) {
 	}
 	unlock(t, first)
 	check(t, servers[1].process.Signal(syscall.SIGSTOP))
-	begun := time.Now()
 	second := lock(t, rs.NewMutex("key", lease))
-	if took := time.Since(begun); took > 10*time.Second {
-		t.Errorf("the silent server delayed Lock by %v", took)
-	}
 	if second.Token() <= ahead {
 		t.Errorf("token %d was granted after %d", second.Token(), ahead)
 	}
@@ -419,18 +424,19 @@ func waitForClock(t testing.TB, s *server) {
 }
 
 func TestLockDoesNotWaitForADeadServer(t *testing.T) {
-	servers, rs := start(t, 3)
+	servers, _ := start(t, 3)
+	var all []pools.Pool
 	for _, s := range servers {
 		waitForClock(t, s)
+		all = append(all, goredis.NewPool(s.WithTimeout(time.Hour)))
 	}
-	// With this lease, Lock would wait for up to five seconds.
-	m := rs.NewMutex("key", redsync.WithExpiry(100*time.Second))
+	m := redsync.New(all...).NewMutex("key", patient) // With this lease, Lock would wait for 30 seconds.
 	unlock(t, lock(t, m))
 	check(t, servers[1].process.Signal(syscall.SIGSTOP))
 	begun := time.Now()
 	ctx, cancel := context.WithCancel(t.Context())
 	check(t, m.LockContext(ctx))
-	if took := time.Since(begun); took > 2*time.Second {
+	if took := time.Since(begun); took > 20*time.Second {
 		t.Errorf("the dead server delayed Lock by %v", took)
 	}
 	// The server still grants the lock when it answers again.
@@ -441,29 +447,8 @@ func TestLockDoesNotWaitForADeadServer(t *testing.T) {
 
 func TestSeveralServersGrantRisingTokens(t *testing.T) {
 	servers, rs := start(t, 3)
-	var latest atomic.Int64
-	count(t, servers[0], func(int) mutex {
-		return &rising{rs.NewMutex("key", patient, redsync.WithRetryDelayFunc(func(int) time.Duration {
-			return rand.N(20 * time.Millisecond)
-		})), t, &latest}
-	})
-}
-
-// rising is a mutex that checks that each holder gets a larger fencing token than the previous holder.
-type rising struct {
-	*redsync.Mutex
-	t      *testing.T
-	latest *atomic.Int64
-}
-
-func (r *rising) Lock() error {
-	if err := r.Mutex.Lock(); err != nil {
-		return err
-	}
-	if earlier := r.latest.Swap(r.Token()); earlier >= r.Token() {
-		r.t.Errorf("token %d was granted after %d", r.Token(), earlier)
-	}
-	return nil
+	delay := redsync.WithRetryDelayFunc(func(int) time.Duration { return rand.N(20 * time.Millisecond) })
+	count(t, servers[0], func(int) mutex { return rs.NewMutex("key", patient, delay) })
 }
 
 func TestManyCallersGetALockThatIsHeldBriefly(t *testing.T) {

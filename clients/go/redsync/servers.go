@@ -20,6 +20,7 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 		number int64
 		err    error
 	}
+	ctx = orBackground(ctx)
 	replies := make(chan reply, len(m.pools))
 	limited, cancel := m.limit(ctx, command)
 	var finished atomic.Int64
