@@ -138,7 +138,12 @@ func TestAClientThatConnectsThroughAHookOrIsWrapped(t *testing.T) {
 	outlast(t, client, func() {})
 	redirected := closing(t, redis.NewClient(&redis.Options{Addr: startServer(t).address}))
 	redirected.AddHook(hook{address: s.address})
-	outlast(t, redirected, func() {})
+	eventually(t, "the client answers in time to undo the loss that the second pool reports", func() bool {
+		return redislock.New(redirected).Do(t.Context(), "other", func(context.Context, int64) error {
+			time.Sleep(ttl / 2)
+			return nil
+		}, redislock.WithTTL(ttl)) == nil
+	})
 	outlast(t, struct{ *redis.Client }{s.Client}, func() {})
 }
 
