@@ -3,6 +3,7 @@
 use crate::error::{Error, ErrorKind};
 use percent_encoding::percent_decode_str;
 use redis::{ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
+use std::collections::HashMap;
 
 /// Reads the URL of a server so that it names the same locks as in redis-py, go-redis, ioredis and
 /// the program `redis-lock`. The crate `redis` alone would ignore `?db=2`, and lock in database 0.
@@ -62,28 +63,25 @@ fn is_port(text: &str) -> bool {
     text.is_empty() || text.parse::<u16>().is_ok()
 }
 
+/// The decoded values of `db`, `username`, `password` and `protocol`.
 #[derive(Default)]
-struct Settings {
-    db: Option<String>,
-    username: Option<String>,
-    password: Option<String>,
-    protocol: Option<String>,
-}
+struct Settings(HashMap<String, String>);
 
 impl Settings {
     fn read_query(&mut self, query: &str, is_socket: bool) -> Result<(), String> {
         let mut is_behind_password = false;
         for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
-            let name = match pair.split_once('=').map_or(pair, |it| it.0) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let name = match name {
                 // The crate `redis` has these names for sockets.
                 "user" if is_socket => "username",
                 "pass" if is_socket => "password",
-                name @ ("db" | "username" | "password" | "protocol") => name,
+                "db" | "username" | "password" | "protocol" => name,
                 // The name may be the rest of the password.
                 _ if is_behind_password => {
                     return Err(format!("a parameter behind password is unknown; {RESERVED}"));
                 }
-                name => {
+                _ => {
                     return Err(format!(
                         "the parameter {name:?} is not supported; only db, username, password and \
                          protocol are"
@@ -91,7 +89,7 @@ impl Settings {
                 }
             };
             is_behind_password |= name == "password";
-            self.set(name, pair.split_once('=').map_or("", |it| it.1))?;
+            self.set(name, value)?;
         }
         Ok(())
     }
@@ -100,30 +98,24 @@ impl Settings {
     fn set(&mut self, name: &str, encoded: &str) -> Result<(), String> {
         let value = percent_decode_str(encoded).decode_utf8();
         let value = value.map_err(|_| format!("the {name} is not UTF-8; write % as %25"))?;
-        let setting = match name {
-            "db" => &mut self.db,
-            "username" => &mut self.username,
-            "password" => &mut self.password,
-            _ => &mut self.protocol,
-        };
-        match setting.replace(value.to_string()) {
+        match self.0.insert(name.to_owned(), value.to_string()) {
             Some(other) if other != value => Err(format!("it has two different values for {name}")),
             _ => Ok(()),
         }
     }
 
     fn apply(self, server: ConnectionInfo) -> Result<ConnectionInfo, String> {
-        let db = self.db.map_or(Ok(0), |db| db.parse::<u32>());
+        let db = self.0.get("db").map_or(Ok(0), |db| db.parse::<u32>());
         let db = db.map_err(|_| "the database must be a number, as in /2 or ?db=2")?;
         let mut login = server.redis_settings().clone().set_db(db.into());
-        if let Some(username) = self.username.filter(|it| !it.is_empty()) {
+        if let Some(username) = self.0.get("username").filter(|it| !it.is_empty()) {
             // Without a password, the crate `redis` would not log in, and act as `default`.
             login = login.set_username(username).set_password("");
         }
-        if let Some(password) = self.password.filter(|it| !it.is_empty()) {
+        if let Some(password) = self.0.get("password").filter(|it| !it.is_empty()) {
             login = login.set_password(password);
         }
-        match self.protocol.as_deref() {
+        match self.0.get("protocol").map(String::as_str) {
             None => {}
             Some("3" | "resp3") => login = login.set_protocol(ProtocolVersion::RESP3),
             Some(_) => return Err("the parameter protocol must be 3, which holders need".into()),
