@@ -49,12 +49,8 @@ impl Add<Duration> for BootTime {
 
 /// Sleeps until `end`.
 pub(crate) async fn sleep_until(end: BootTime) {
-    loop {
-        let left = end.left();
-        if left.is_zero() {
-            return;
-        }
-        tokio::time::sleep(left.min(MAX_SLEEP)).await;
+    while !end.is_over() {
+        tokio::time::sleep(end.left().min(MAX_SLEEP)).await;
     }
 }
 

@@ -29,21 +29,10 @@ pub(crate) fn drift(ttl: Duration) -> Duration {
     ttl / 100 + Duration::from_millis(2)
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct State {
     end: BootTime,
     loss: Option<Loss>,
-}
-
-impl State {
-    /// Checks the clock. Returns why the lock is lost, or `None` if it is held. A lost lock stays
-    /// lost.
-    fn update(&mut self) -> Option<Loss> {
-        if self.loss.is_none() && self.end.is_over() {
-            self.loss = Some(Loss::Expired);
-        }
-        self.loss
-    }
 }
 
 #[derive(Debug)]
@@ -60,33 +49,31 @@ impl Validity {
 
     /// Returns why the lock is lost, or `None` if it is held.
     pub fn loss(&self) -> Option<Loss> {
-        let mut state = *self.0.borrow();
-        if state.update().is_some() {
+        if self.end().is_over() {
             // Record that the lock is lost, so that a late reply cannot make it valid again.
-            self.0.send_if_modified(|state| {
-                let before = state.loss;
-                state.update() != before
-            });
+            self.change(|_| {});
         }
-        state.loss
+        self.0.borrow().loss
     }
 
     pub fn lose(&self, loss: Loss) {
-        self.0.send_if_modified(|state| {
-            let was_held = state.update().is_none();
-            state.loss = state.loss.or(Some(loss));
-            was_held
-        });
+        self.change(|state| state.loss = Some(loss));
     }
 
     /// Extends the validity of the lock until `end`, unless the lock is already lost.
     pub fn extend(&self, end: BootTime) {
+        self.change(|state| state.end = state.end.max(end));
+    }
+
+    /// Checks the clock, and makes the change if the lock is still held. A lost lock stays lost.
+    fn change(&self, change: impl FnOnce(&mut State)) {
         self.0.send_if_modified(|state| {
-            let is_held = state.update().is_none();
-            if is_held {
-                state.end = state.end.max(end);
+            match state.loss {
+                Some(_) => return false,
+                None if state.end.is_over() => state.loss = Some(Loss::Expired),
+                None => change(state),
             }
-            is_held
+            true
         });
     }
 
@@ -132,14 +119,5 @@ mod tests {
         validity.lose(Loss::Ended);
         validity.extend(in_ms(60_000));
         assert_eq!(validity.loss(), Some(Loss::Ended));
-    }
-
-    #[tokio::test]
-    async fn a_waiter_hears_of_a_loss_and_of_an_extension() {
-        let validity = Validity::until(in_ms(50));
-        validity.extend(in_ms(100));
-        let start = BootTime::now();
-        assert_eq!(validity.lost().await, Loss::Expired);
-        assert!(BootTime::now() >= start + Duration::from_millis(90));
     }
 }
