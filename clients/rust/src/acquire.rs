@@ -6,7 +6,6 @@ use crate::hold::Hold;
 use crate::keeper::Keeper;
 use crate::lock::{Lock, Mode};
 use crate::quorum;
-use std::future::Future;
 use std::time::Duration;
 use tokio::sync::oneshot;
 

@@ -3,7 +3,7 @@
 //! A runtime that shuts down drops its tasks, so a background task cannot release the lock then.
 
 use crate::hold::Hold;
-use crate::lock::{CANCEL_MS, Lock};
+use crate::lock::Lock;
 use crate::owner::Owner;
 use crate::validity::Loss;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,8 +20,9 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    pub fn new(lock: &Lock) -> Arc<Self> {
-        let (lock, owner) = (lock.clone(), lock.next_owner());
+    pub fn new(lock: Lock) -> Arc<Self> {
+        let owner = lock.owner.clone().or_else(|| lock.name.as_deref().map(Owner::new));
+        let owner = owner.unwrap_or_default();
         Arc::new(Self { lock, owner, hold: OnceLock::new(), is_open: AtomicBool::new(false) })
     }
 
@@ -41,9 +42,7 @@ impl Drop for Claim {
             return;
         }
         let command = match self.hold.get() {
-            None => {
-                Some(self.lock.command("RELEASE", &self.owner).arg(("CANCEL", CANCEL_MS)).clone())
-            }
+            None => Some(self.lock.release_command(&self.owner, true)),
             Some(hold) => {
                 hold.validity().lose(Loss::Released);
                 hold.last_command(false).filter(|_| hold.validity().loss() == Some(Loss::Released))

@@ -1,8 +1,10 @@
 //! Keeps a lock until it is released or dropped.
 
 use crate::claim::Claim;
+use crate::clock::BootTime;
 use crate::error::{Error, ErrorKind};
 use crate::hold::Hold;
+use crate::token::Token;
 use crate::validity::Loss;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -38,11 +40,19 @@ pub(crate) type Reply = oneshot::Sender<Result<Guard, Error>>;
 pub(crate) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
 
 impl Guard {
-    /// Creates a guard, and a receiver that tells the background task when to release the lock.
-    pub(crate) fn new(hold: Hold, claim: &Arc<Claim>) -> (Self, oneshot::Receiver<ReleaseReply>) {
-        claim.hold.get_or_init(|| hold.clone());
+    /// Sends the caller a guard that is valid until `end`. Returns its hold, and a receiver that
+    /// tells the background task when to release the lock.
+    pub(crate) fn deliver(
+        claim: &Arc<Claim>,
+        token: Token,
+        end: BootTime,
+        caller: Reply,
+    ) -> (Hold, oneshot::Receiver<ReleaseReply>) {
+        let hold = claim.hold.get_or_init(|| Hold::new(&claim.lock, &claim.owner, token, end));
         let (release, released) = oneshot::channel();
-        (Self { hold, release, _claim: Arc::clone(claim) }, released)
+        // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
+        let _ = caller.send(Ok(Self { hold: hold.clone(), release, _claim: Arc::clone(claim) }));
+        (hold.clone(), released)
     }
 
     /// Releases the lock. Returns [`ErrorKind::Lost`] if the lock was already lost. If the server

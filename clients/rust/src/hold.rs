@@ -2,14 +2,14 @@
 
 use crate::clock::{BootTime, millis};
 use crate::error::{Error, ErrorKind};
-use crate::lock::{CANCEL_MS, Lock};
+use crate::lock::Lock;
 use crate::mutex;
 use crate::node::Lane;
 use crate::owner::Owner;
 use crate::token::Token;
 use crate::validity::{Loss, Validity};
 use redis::{Arg, Cmd, FromRedisValue};
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -39,8 +39,8 @@ struct State {
 }
 
 impl Hold {
-    pub(crate) fn new(lock: &Lock, owner: &Owner, token: Token, validity: Validity) -> Self {
-        let (lock, owner) = (lock.clone(), owner.clone());
+    pub(crate) fn new(lock: &Lock, owner: &Owner, token: Token, end: BootTime) -> Self {
+        let (lock, owner, validity) = (lock.clone(), owner.clone(), Validity::until(end));
         let (granted, last_error) = (BootTime::now(), Mutex::default());
         Self(Arc::new(State { lock, granted, owner, token, validity, last_error }))
     }
@@ -60,9 +60,7 @@ impl Hold {
             // LOCK.RELEASE would end the cooldown.
             None if is_lost && !lock.cooldown.is_zero() => return None,
             Some(rest) => lock.command("EXTEND", owner).arg((millis(rest) + 1, "EXACT")).clone(),
-            None => {
-                lock.command("RELEASE", owner).arg(cancels.then_some(("CANCEL", CANCEL_MS))).clone()
-            }
+            None => lock.release_command(owner, cancels),
         };
         // The servers of a quorum can have different tokens.
         if !lock.client.servers().is_quorum() {
@@ -83,6 +81,11 @@ impl Hold {
 
     pub(crate) fn set_last_error(&self, error: Option<Error>) {
         *mutex::lock(&self.0.last_error) = error;
+    }
+
+    pub(crate) fn note_extension(&self, end: BootTime) {
+        self.0.validity.extend(end);
+        self.set_last_error(None);
     }
 
     /// Remembers the error for a loss, and logs it unless it repeats the previous one.
@@ -239,18 +242,12 @@ impl Hold {
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let validity = &self.0.validity;
-        let (mut work, mut loss) = (pin!(work), pin!(validity.lost()));
-        poll_fn(|context| {
-            let loss = match loss.as_mut().poll(context) {
-                Poll::Ready(loss) => Some(loss),
-                // After a suspended machine resumes, timers can fire late, so check the clock too.
-                Poll::Pending => validity.loss(),
-            };
-            match loss {
-                Some(loss) => Poll::Ready(Err(self.error(loss).into())),
-                None => work.as_mut().poll(context),
-            }
+        let (mut work, mut lost) = (pin!(work), pin!(self.lost()));
+        poll_fn(|context| match (lost.as_mut().poll(context), self.0.validity.loss()) {
+            (Poll::Ready(error), _) => Poll::Ready(Err(error.into())),
+            // After a suspended machine resumes, timers can fire late, so check the clock too.
+            (_, Some(loss)) => Poll::Ready(Err(self.error(loss).into())),
+            (_, None) => work.as_mut().poll(context),
         })
         .await
     }

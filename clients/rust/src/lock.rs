@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
-pub(crate) const CANCEL_MS: u64 = 10_000;
+const CANCEL_MS: u64 = 10_000;
 
 /// The name and the settings of a lock. One `Lock` can be used for many requests, even concurrent
 /// ones.
@@ -56,15 +56,9 @@ impl Client {
     /// deadlock by locking the same keys in a different order. In a cluster, all keys must be in
     /// the same slot.
     pub fn locks<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Lock {
-        Lock::new(self.clone(), keys.into_iter().map(|key| key.as_ref().to_vec()).collect())
-    }
-}
-
-impl Lock {
-    pub(crate) fn new(client: Client, keys: Vec<Vec<u8>>) -> Self {
-        Self {
-            client,
-            keys,
+        Lock {
+            client: self.clone(),
+            keys: keys.into_iter().map(|key| key.as_ref().to_vec()).collect(),
             ttl: Duration::from_secs(30),
             wait: None,
             owner: None,
@@ -76,7 +70,9 @@ impl Lock {
             enclosing: Vec::new(),
         }
     }
+}
 
+impl Lock {
     /// Sets the length of the lease: at least 10 ms, and 30 s by default. The client extends the
     /// lease for as long as it holds the lock. If the process crashes, the lock stays held until
     /// the lease expires.
@@ -144,11 +140,6 @@ impl Lock {
         self
     }
 
-    /// Returns the owner for the next request.
-    pub(crate) fn next_owner(&self) -> Owner {
-        self.owner.clone().or_else(|| self.name.as_deref().map(Owner::new)).unwrap_or_default()
-    }
-
     /// Creates a command for the keys of the lock, such as `LOCK.RELEASE` for one key, or
     /// `LOCK.MRELEASE` for several keys.
     pub(crate) fn command(&self, name: &str, owner: &Owner) -> Cmd {
@@ -159,6 +150,11 @@ impl Lock {
         };
         command.arg(&self.keys).arg(owner);
         command
+    }
+
+    /// Creates LOCK.RELEASE. With `cancels`, the server also refuses late requests of the owner.
+    pub(crate) fn release_command(&self, owner: &Owner, cancels: bool) -> Cmd {
+        self.command("RELEASE", owner).arg(cancels.then_some(("CANCEL", CANCEL_MS))).take()
     }
 
     pub(crate) fn route(&self, lane: Lane) -> Route<'_> {

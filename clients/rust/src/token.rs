@@ -15,7 +15,7 @@ use std::fmt;
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(i64);
+pub struct Token(pub(crate) i64);
 
 impl Token {
     /// Returns the token as a number from 1 to 2^53 - 1.
@@ -31,13 +31,6 @@ impl Token {
         // A token contains the time in steps of 1/512 ms, followed by three bits that only servers
         // set.
         Self(us.clamp(1_000, SIXTY_YEARS_US) * 512 / 1_000 * 8)
-    }
-}
-
-#[cfg(test)]
-impl From<i64> for Token {
-    fn from(number: i64) -> Self {
-        Self(number)
     }
 }
 

@@ -49,8 +49,7 @@ impl Keeper {
                 Some(Ok(answer)) = tries.join_next() => {
                     match answer {
                         Ok(answer) if answer.reply == Value::Int(1) => {
-                            hold.validity().extend(valid_until(answer.asked, ttl));
-                            hold.set_last_error(None);
+                            hold.note_extension(valid_until(answer.asked, ttl));
                             // The reply to an earlier try may be older than the sign of a loss.
                             if answer.asked >= asked {
                                 (next, since) = (asked + ttl / 3, answer.listen(&lock.client));

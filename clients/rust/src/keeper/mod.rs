@@ -11,11 +11,11 @@ use crate::connection::PATIENCE;
 use crate::error::{Error, ErrorKind};
 use crate::guard::{Guard, Reply, release_and_report};
 use crate::hold::Hold;
-use crate::lock::{CANCEL_MS, Lock};
+use crate::lock::Lock;
 use crate::node::{Lane, Line};
 use crate::notices::POLL;
 use crate::roster::Member;
-use crate::validity::{Loss, Validity, valid_until};
+use crate::validity::{Loss, valid_until};
 use redis::{Cmd, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,27 +34,25 @@ pub(crate) struct Keeper {
 
 impl Keeper {
     pub fn new(lock: Lock) -> Self {
-        let claim = Claim::new(&lock);
-        let member = lock.client.notices().channels.roster.join(&claim.owner, &lock.keys);
-        Self { claim, member, session: lock.is_session.then(Arc::default), may_arrive: false }
+        let (session, claim) = (lock.is_session.then(Arc::default), Claim::new(lock));
+        let Claim { lock, owner, .. } = &*claim;
+        let member = lock.client.notices().channels.roster.join(owner, &lock.keys);
+        Self { claim, member, session, may_arrive: false }
     }
 
     pub async fn run(mut self, mut reply: Reply) {
-        let grant = match self.acquire(&mut reply).await {
+        let (token, grant) = match self.acquire(&mut reply).await {
             Ok(grant) => grant,
             Err(error) => return self.withdraw(reply, error).await,
         };
         let lock = &self.claim.lock;
-        let validity = Validity::until(valid_until(grant.answer.asked, lock.ttl));
-        let hold = Hold::new(lock, &self.claim.owner, grant.token, validity);
-        let (guard, mut released) = Guard::new(hold.clone(), &self.claim);
-        // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
-        let _ = reply.send(Ok(guard));
+        let end = valid_until(grant.asked, lock.ttl);
+        let (hold, mut released) = Guard::deliver(&self.claim, token, end, reply);
         let caller = tokio::select! {
             biased;
             caller = &mut released => caller,
             _ = hold.validity().lost() => released.await,
-            loss = self.keep(&hold, grant.answer) => {
+            loss = self.keep(&hold, grant) => {
                 hold.validity().lose(loss);
                 released.await
             }
@@ -69,21 +67,16 @@ impl Keeper {
     /// Leaves the queue, and releases the lock if the server has granted it meanwhile.
     async fn withdraw(&self, reply: Reply, error: Error) {
         let Claim { lock, owner, .. } = &*self.claim;
-        let mut release = lock.command("RELEASE", owner);
         // CANCEL would also refuse the next request of an owner that is used again.
-        if self.may_arrive || lock.owner.is_none() {
-            release.arg("CANCEL").arg(CANCEL_MS);
+        let cancels = self.may_arrive || lock.owner.is_none();
+        let mut leave = std::pin::pin!(self.insist(|| Some(lock.release_command(owner, cancels))));
+        // The caller should find the queue without its owner, unless the server is silent.
+        let has_left =
+            error.kind() != ErrorKind::Unavailable && timeout(POLL * 5, &mut leave).await.is_ok();
+        let _ = reply.send(Err(error));
+        if !has_left {
+            let _ = leave.await;
         }
-        let report = async |is_over| {
-            // The caller should find the queue without its owner, unless the server is silent.
-            if error.kind() != ErrorKind::Unavailable {
-                let _ = timeout(POLL * 5, is_over).await;
-            }
-            let _ = reply.send(Err(error));
-        };
-        let (over, is_over) = tokio::sync::oneshot::channel();
-        let leave = async { over.send(self.insist(|| Some(release.clone())).await) };
-        let _ = tokio::join!(leave, report(is_over));
     }
 
     /// Ends the hold. Returns [`ErrorKind::Lost`] if it had already ended.

@@ -23,14 +23,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a request may outlast the wait. A confirmed grant can wait a second for a replica.
 const OVERTIME: Duration = Duration::from_millis(1_100);
 
-pub(super) struct Grant {
-    pub token: Token,
-    pub answer: Answer,
-}
-
 impl Keeper {
     /// Repeats the request until the lock is granted, the wait ends, or an error is final.
-    pub(super) async fn acquire(&mut self, caller: &mut Reply) -> Result<Grant, Error> {
+    pub(super) async fn acquire(&mut self, caller: &mut Reply) -> Result<(Token, Answer), Error> {
         let claim = Arc::clone(&self.claim);
         let (lock, client, start) = (&claim.lock, &claim.lock.client, BootTime::now());
         let end = start + lock.wait.unwrap_or(Duration::MAX);
@@ -60,7 +55,7 @@ impl Keeper {
             let mut since = None;
             trouble = match answer {
                 Ok((Some(token), answer)) if !valid_until(asked, lock.ttl).is_over() => {
-                    return Ok(Grant { token, answer });
+                    return Ok((token, answer));
                 }
                 Ok((Some(_), _)) => {
                     Some(Error::new(ErrorKind::Unavailable, "the grant took longer than the ttl"))

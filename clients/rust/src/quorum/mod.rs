@@ -14,12 +14,13 @@ use crate::hold::Hold;
 use crate::lock::Lock;
 use crate::node::Node;
 use crate::token::Token;
-use crate::validity::{Loss, Validity};
-use protocol::{Attempt, Command, Event, Operation, Reply};
+use crate::validity::Loss;
+use protocol::{Attempt, Event, Operation, Phase, Reply};
 use redis::{FromRedisValue, Value};
 use requests::{Request, call, finish, next_reply, release};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tokio::time::timeout_at;
 
 /// The maximum time to wait for the servers' replies to a request. With a ttl below 10 s, the
 /// client waits at most a tenth of the ttl.
@@ -85,25 +86,32 @@ impl<'lock> Run<'lock> {
         #[expect(clippy::disallowed_methods, reason = "servers derive tokens from the wall clock")]
         let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let proposal = Token::at(time + CLOCK_MARGIN);
-        let (attempt, commands) =
+        let attempt =
             Attempt::new(nodes.len(), (lock.ttl, timeout(lock)), proposal, BootTime::now());
-        let claim = Claim::new(lock);
+        let claim = Claim::new(lock.clone());
         claim.set_open(true);
-        let mut run = Self {
-            lock,
-            nodes,
-            claim,
-            attempt,
-            requests: nodes.iter().map(|_| None).collect(),
-            errors: nodes.iter().map(|_| None).collect(),
-        };
-        commands.into_iter().for_each(|command| run.send(command));
+        let requests = nodes.iter().map(|_| None).collect();
+        let mut run =
+            Self { lock, nodes, claim, attempt, requests, errors: vec![None; nodes.len()] };
+        run.attempt.take_requests().into_iter().for_each(|request| run.send(request));
         run
     }
 
-    /// Sends the request of a [`Command::Send`]. Ignores all other commands.
-    fn send(&mut self, command: Command) {
-        let Command::Send(index, operation) = command else { return };
+    /// Passes an event to the attempt, and carries out what the attempt decides.
+    fn apply(&mut self, event: Event) {
+        let before = self.attempt.valid_until();
+        self.attempt.step(BootTime::now(), event);
+        let end = self.attempt.valid_until();
+        // The hold must know of its end first, because a lost lock needs another command.
+        match (self.claim.hold.get(), self.attempt.phase()) {
+            (Some(hold), Phase::Lost(loss)) => hold.validity().lose(loss),
+            (Some(hold), _) if end > before => hold.note_extension(end),
+            _ => {}
+        }
+        self.attempt.take_requests().into_iter().for_each(|request| self.send(request));
+    }
+
+    fn send(&mut self, (index, operation): (usize, Operation)) {
         let Claim { owner, hold, .. } = &*self.claim;
         let (node, rest) = (Arc::clone(&self.nodes[index]), hold.get().map(Hold::rest));
         let is_pending = self.requests[index].is_some();
@@ -113,7 +121,8 @@ impl<'lock> Run<'lock> {
                 keep.map(|keep| -> Request { Box::pin(async move { call(&node, &keep).await }) })
             }
             Operation::Release => {
-                Some(Box::pin(release(node, self.lock.command("RELEASE", owner), is_pending)))
+                let claim = Arc::clone(&self.claim);
+                Some(Box::pin(async move { release(&node, &claim, is_pending).await }))
             }
             Operation::Acquire(token) | Operation::Extend(token) => {
                 let is_new = matches!(operation, Operation::Acquire(_));
@@ -135,12 +144,12 @@ impl<'lock> Run<'lock> {
         };
     }
 
-    /// Waits until a server replies or the timer fires, and returns the commands to execute next.
-    async fn step(&mut self) -> Vec<Command> {
+    /// Waits until a server replies or the timer fires, and applies that event.
+    async fn step(&mut self) {
         let timer = sleep_until(self.attempt.timer());
         let event = tokio::select! {
             biased;
-            (index, reply) = next_reply(&mut self.requests) => {
+            Some((index, reply)) = next_reply(&mut self.requests) => {
                 Event::Reply(index, match reply.map(Token::from_redis_value) {
                     Ok(token) => token.map_or(Reply::NotHeld, Reply::Held),
                     Err(error) => {
@@ -154,21 +163,16 @@ impl<'lock> Run<'lock> {
             }
             () = timer => Event::Timer,
         };
-        self.attempt.step(BootTime::now(), event)
+        self.apply(event);
     }
 
     async fn acquire(&mut self) -> Result<Token, Error> {
         loop {
-            let mut result = None;
-            for command in self.step().await {
-                match command {
-                    Command::Acquired(token) => result = Some(Ok(token)),
-                    Command::Failed { is_held } => result = Some(Err(self.error(is_held))),
-                    command => self.send(command),
-                }
-            }
-            if let Some(result) = result {
-                return result;
+            match self.attempt.phase() {
+                Phase::Held(token) => return Ok(token),
+                Phase::Failed { is_held } => return Err(self.error(is_held)),
+                // Only a caller that no longer waits can end the attempt in another way.
+                Phase::Acquiring | Phase::Lost(_) => self.step().await,
             }
         }
     }
@@ -197,48 +201,26 @@ impl<'lock> Run<'lock> {
     /// Extends the lease until the caller releases the lock, and then sends LOCK.RELEASE to all
     /// servers.
     async fn hold(mut self, token: Token, caller: Caller) {
-        let validity = Validity::until(self.attempt.valid_until());
-        let hold = Hold::new(self.lock, &self.claim.owner, token, validity);
-        let (guard, mut released) = Guard::new(hold.clone(), &self.claim);
-        // If the caller has stopped waiting, the guard is dropped at once, which releases the lock.
-        let _ = caller.send(Ok(guard));
-        let client = self.lock.client.clone();
+        let end = self.attempt.valid_until();
+        let (hold, mut released) = Guard::deliver(&self.claim, token, end, caller);
         let caller = loop {
-            let commands = tokio::select! {
+            tokio::select! {
                 biased;
                 caller = &mut released => break caller,
-                () = client.closing() => {
+                () = self.lock.client.closing() => {
                     hold.validity().lose(Loss::Closed);
                     break released.await;
                 }
-                commands = self.step() => commands,
-            };
-            for command in commands {
-                match command {
-                    Command::Extended => {
-                        hold.validity().extend(self.attempt.valid_until());
-                        hold.set_last_error(None);
-                    }
-                    Command::Lost(loss) => hold.validity().lose(loss),
-                    command => self.send(command),
-                }
+                () = self.step() => {}
             }
         };
-        // The hold must know of its end first, because a lost lock needs another command.
-        hold.validity().lose(Loss::Released);
-        self.release();
+        self.apply(Event::Release);
         release_and_report(&hold, caller.ok(), self.released(&hold)).await;
         finish(self.requests, self.lock.ttl, self.claim).await;
     }
 
-    /// Releases the lock on all servers.
-    fn release(&mut self) {
-        let commands = self.attempt.step(BootTime::now(), Event::Release);
-        commands.into_iter().for_each(|command| self.send(command));
-    }
-
     fn release_later(mut self) {
-        self.release();
+        self.apply(Event::Release);
         self.lock.client.spawn(finish(self.requests, self.lock.ttl, self.claim));
     }
 
@@ -246,12 +228,8 @@ impl<'lock> Run<'lock> {
     /// the hold had already ended on a majority of the servers.
     async fn released(&mut self, hold: &Hold) -> Result<(), Error> {
         let (mut held, mut ended, mut refusal) = (0, 0, None);
-        let end = BootTime::now() + timeout(self.lock);
-        while self.requests.iter().any(Option::is_some) {
-            let (_, reply) = tokio::select! {
-                reply = next_reply(&mut self.requests) => reply,
-                () = sleep_until(end) => break,
-            };
+        let end = tokio::time::Instant::now() + timeout(self.lock);
+        while let Ok(Some((_, reply))) = timeout_at(end, next_reply(&mut self.requests)).await {
             match reply {
                 Ok(Value::Int(0)) => ended += 1,
                 Ok(_) => held += 1,

@@ -1,13 +1,13 @@
 //! The protocol that locks a key on a majority of independent servers. This module reads no clock
 //! and opens no connections, so tests can simulate any order of events.
 //!
-//! An [`Attempt`] receives an [`Event`] and returns the [`Command`]s that the caller must execute:
+//! Each [`Event`] can change the [`Phase`] of an [`Attempt`]:
 //!
 //! ```text
 //!            a majority has token T
 //! Acquiring ───────────────────────▶ Held ──┐ extends the lease,
 //!     │                               │ ◀───┘ again and again
-//!     └── no majority, or too late ───┴──▶ Over (releases everywhere)
+//!     └── no majority, or too late ───┴──▶ Failed or Lost (releases everywhere)
 //!                                     lease lost, or released
 //! ```
 //!
@@ -23,12 +23,12 @@
 //! The caller must do the following:
 //!
 //! - Use a new owner name for each attempt to acquire the lock.
+//! - Send the requests of [`Attempt::take_requests`] at the start, and after each event.
 //! - Make sure that each server receives its requests in order. If LOCK.RELEASE arrived before
 //!   LOCK.ACQUIRE, the lock would stay held until its lease expired.
 //! - Read `now` from a monotonic clock that keeps running while the machine is suspended.
 //! - Report [`Event::Timer`] at the time that [`Attempt::timer`] returns.
-//! - Stop using the lock at [`Attempt::valid_until`], even if [`Attempt::step`] has not returned
-//!   [`Command::Lost`].
+//! - Stop using the lock at [`Attempt::valid_until`], even if the phase is not [`Phase::Lost`] yet.
 
 use crate::clock::BootTime;
 use crate::token::Token;
@@ -72,31 +72,18 @@ pub(crate) enum Event {
     Release,
 }
 
-/// An output of the protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
-    /// Send a request to the server with the given index. Ignore replies to earlier requests.
-    Send(usize, Operation),
-    /// The client holds the lock until [`Attempt::valid_until`]. The value is the fencing token.
-    Acquired(Token),
-    /// The lease was extended, so [`Attempt::valid_until`] returns a later time.
-    Extended,
-    /// The client did not acquire the lock. The field `is_held` is true if the attempt failed
-    /// because other owners hold the lock.
-    Failed { is_held: bool },
-    /// The lock was held, but is now lost.
-    Lost(Loss),
-}
-
 /// The state of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Phase {
     /// The client waits until a majority of the servers has granted the same token.
     Acquiring,
-    /// The lock is held.
+    /// The client holds the lock until [`Attempt::valid_until`]. The value is the fencing token.
     Held(Token),
-    /// The attempt to acquire the lock has failed, or the hold has ended.
-    Over,
+    /// The client did not acquire the lock. The field `is_held` is true if the attempt failed
+    /// because other owners hold the lock.
+    Failed { is_held: bool },
+    /// The lock is lost, or the caller has given it up.
+    Lost(Loss),
 }
 
 /// The latest messages between the client and one server.
@@ -131,16 +118,17 @@ pub(crate) struct Attempt {
     deadline: BootTime,
     valid_until: BootTime,
     servers: Vec<Server>,
+    unsent: Vec<(usize, Operation)>,
 }
 
 impl Attempt {
-    /// Starts an attempt, and returns the commands that request the lock from every server.
+    /// Starts an attempt, which requests the lock from every server.
     pub fn new(
         servers: usize,
         (ttl, timeout): (Duration, Duration),
         proposal: Token,
         now: BootTime,
-    ) -> (Self, Vec<Command>) {
+    ) -> Self {
         let mut attempt = Self {
             phase: Phase::Acquiring,
             ttl,
@@ -149,13 +137,18 @@ impl Attempt {
             deadline: now + timeout,
             valid_until: valid_until(now, ttl),
             servers: vec![Server::default(); servers],
+            unsent: Vec::new(),
         };
-        let mut commands = Vec::with_capacity(servers);
-        attempt.send_all(Operation::Acquire(proposal), &mut commands);
-        (attempt, commands)
+        attempt.send_all(Operation::Acquire(proposal));
+        attempt
     }
 
-    #[cfg(test)]
+    /// Returns the new requests, each with the index of its server. The caller must ignore that
+    /// server's replies to earlier requests.
+    pub fn take_requests(&mut self) -> Vec<(usize, Operation)> {
+        std::mem::take(&mut self.unsent)
+    }
+
     pub fn phase(&self) -> Phase {
         self.phase
     }
@@ -170,54 +163,48 @@ impl Attempt {
         match self.phase {
             Phase::Acquiring => self.valid_until.min(self.deadline),
             Phase::Held(_) => self.valid_until.min(self.next_round()),
-            Phase::Over => BootTime(Duration::MAX),
+            Phase::Failed { .. } | Phase::Lost(_) => BootTime(Duration::MAX),
         }
     }
 
-    /// Processes an event. The caller must execute the returned commands in order.
-    pub fn step(&mut self, now: BootTime, event: Event) -> Vec<Command> {
-        let mut commands = Vec::new();
+    pub fn step(&mut self, now: BootTime, event: Event) {
         match (event, self.phase) {
-            (_, Phase::Over) => {}
-            (Event::Release, _) => self.release(&mut commands),
-            _ if now >= self.valid_until => self.expire(&mut commands),
+            (_, Phase::Failed { .. } | Phase::Lost(_)) => {}
+            (Event::Release, _) => self.end(Phase::Lost(Loss::Released)),
+            (_, Phase::Held(_)) if now >= self.valid_until => self.end(Phase::Lost(Loss::Expired)),
+            _ if now >= self.valid_until => self.end(Phase::Failed { is_held: false }),
             (Event::Timer, Phase::Acquiring) if now >= self.deadline => {
                 for server in &mut self.servers {
                     if server.pending.take().is_some() {
                         server.reply = Some(Reply::Unknown);
                     }
                 }
-                self.decide(now, &mut commands);
+                self.decide(now);
             }
             (Event::Timer, Phase::Held(token)) if now >= self.next_round() => {
                 self.round_start = now;
                 self.servers.iter_mut().for_each(|server| server.kept = None);
-                self.send_all(Operation::Extend(token), &mut commands);
+                self.send_all(Operation::Extend(token));
             }
             (Event::Timer, _) => {}
             (Event::Reply(index, reply), phase) => {
-                let server = &mut self.servers[index];
-                if let Some(operation) = server.pending.take() {
-                    server.reply = Some(reply);
-                    match phase {
-                        Phase::Held(token) => {
-                            self.continue_round((index, operation, reply), token, &mut commands);
-                        }
-                        _ => self.decide(now, &mut commands),
-                    }
+                let Some(operation) = self.servers[index].pending.take() else { return };
+                self.servers[index].reply = Some(reply);
+                match phase {
+                    Phase::Held(token) => self.continue_round(index, operation, reply, token),
+                    _ => self.decide(now),
                 }
             }
         }
-        commands
     }
 
-    fn send(&mut self, index: usize, operation: Operation, commands: &mut Vec<Command>) {
+    fn send(&mut self, index: usize, operation: Operation) {
         self.servers[index].pending = Some(operation);
-        commands.push(Command::Send(index, operation));
+        self.unsent.push((index, operation));
     }
 
-    fn send_all(&mut self, operation: Operation, commands: &mut Vec<Command>) {
-        (0..self.servers.len()).for_each(|index| self.send(index, operation, commands));
+    fn send_all(&mut self, operation: Operation) {
+        (0..self.servers.len()).for_each(|index| self.send(index, operation));
     }
 
     fn is_majority(&self, condition: impl Fn(&Server) -> bool) -> bool {
@@ -226,14 +213,13 @@ impl Attempt {
 
     /// Checks whether a majority of the servers has granted the same token. If the tokens still
     /// differ after all servers have replied, raises the smaller tokens.
-    fn decide(&mut self, now: BootTime, commands: &mut Vec<Command>) {
+    fn decide(&mut self, now: BootTime) {
         if !self.is_majority(|server| server.pending.is_some() || server.token().is_some()) {
             let is_refusal = |server: &Server| server.reply == Some(Reply::NotHeld);
             // A minority of dead servers must not make a held lock look like an outage.
             let is_held = self.servers.iter().any(is_refusal)
                 && self.is_majority(|server| server.reply != Some(Reply::Unknown));
-            commands.push(Command::Failed { is_held });
-            return self.release(commands);
+            return self.end(Phase::Failed { is_held });
         }
         let mut tokens: Vec<Token> = self.servers.iter().filter_map(Server::token).collect();
         tokens.sort_unstable();
@@ -242,14 +228,12 @@ impl Attempt {
         let Some(&token) = tokens.get(self.servers.len() / 2) else { return };
         if self.is_majority(|server| server.token() == Some(token)) {
             self.phase = Phase::Held(token);
-            return commands.push(Command::Acquired(token));
-        }
-        // Wait for all replies, because a later reply may make LOCK.EXTEND unnecessary.
-        if self.servers.iter().all(|server| server.pending.is_none()) {
+        } else if self.servers.iter().all(|server| server.pending.is_none()) {
+            // This waits for all replies, because a later reply may make LOCK.EXTEND unnecessary.
             self.deadline = now + self.timeout;
             for index in 0..self.servers.len() {
                 if self.servers[index].token().is_some_and(|lower| lower < token) {
-                    self.send(index, Operation::Extend(token), commands);
+                    self.send(index, Operation::Extend(token));
                 }
             }
         }
@@ -260,12 +244,7 @@ impl Attempt {
     }
 
     /// Processes a server's reply while the client holds the lock.
-    fn continue_round(
-        &mut self,
-        (index, operation, reply): (usize, Operation, Reply),
-        token: Token,
-        commands: &mut Vec<Command>,
-    ) {
+    fn continue_round(&mut self, index: usize, operation: Operation, reply: Reply, token: Token) {
         match (operation, reply) {
             // LOCK.EXTEND never lowers a token, so the reply can contain a larger token than
             // `token`.
@@ -273,38 +252,25 @@ impl Attempt {
                 // A server that has lost the lock cannot confirm the current extension, because
                 // another owner may have held the lock in the meantime.
                 self.servers[index].kept.get_or_insert(true);
-                let valid_until = valid_until(self.round_start, self.ttl);
-                if self.is_majority(|server| server.kept == Some(true))
-                    && valid_until > self.valid_until
-                {
-                    self.valid_until = valid_until;
-                    commands.push(Command::Extended);
+                if self.is_majority(|server| server.kept == Some(true)) {
+                    self.valid_until = valid_until(self.round_start, self.ttl);
                 }
             }
             (Operation::Extend(_), Reply::NotHeld) => {
                 self.servers[index].kept = Some(false);
                 if !self.is_majority(|server| server.kept != Some(false)) {
-                    commands.push(Command::Lost(Loss::Ended));
-                    return self.release(commands);
+                    return self.end(Phase::Lost(Loss::Ended));
                 }
-                self.send(index, Operation::Acquire(token), commands);
+                self.send(index, Operation::Acquire(token));
             }
             _ => {}
         }
     }
 
-    fn expire(&mut self, commands: &mut Vec<Command>) {
-        commands.push(match self.phase {
-            Phase::Held(_) => Command::Lost(Loss::Expired),
-            _ => Command::Failed { is_held: false },
-        });
-        self.release(commands);
-    }
-
     /// Releases the lock on all servers, because even a server that has not replied may have
     /// granted it.
-    fn release(&mut self, commands: &mut Vec<Command>) {
-        self.phase = Phase::Over;
-        self.send_all(Operation::Release, commands);
+    fn end(&mut self, phase: Phase) {
+        self.phase = phase;
+        self.send_all(Operation::Release);
     }
 }

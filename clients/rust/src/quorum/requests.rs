@@ -3,7 +3,6 @@
 use crate::claim::Claim;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
-use crate::lock::CANCEL_MS;
 use crate::node::{Lane, Node};
 use redis::{Cmd, Value};
 use std::future::poll_fn;
@@ -17,11 +16,12 @@ const MAX_RELEASE_PAUSE: Duration = Duration::from_secs(3);
 /// After this time without a reply, the client tries to open a new connection to the server.
 const MAX_SILENCE: Duration = Duration::from_millis(300);
 
-pub(super) type Request = Pin<Box<dyn Future<Output = Result<Value, Error>> + Send>>;
+type Answer = Result<Value, Error>;
+pub(super) type Request = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 /// Sends a command. Gives up if the connection is silent although the server accepts a new one, for
 /// example behind a firewall. A server that hangs keeps its connection, and so the order of requests.
-pub(super) async fn call(node: &Node, command: &Cmd) -> Result<Value, Error> {
+pub(super) async fn call(node: &Node, command: &Cmd) -> Answer {
     let line = node.line(Lane::Quorum);
     let connection = node.connect(&line).await?;
     let dead = async {
@@ -44,11 +44,7 @@ pub(super) async fn call(node: &Node, command: &Cmd) -> Result<Value, Error> {
 /// been sent yet. Stops waiting for replies after `ttl`, because all leases have expired by that
 /// time, unless they cover `at_least`.
 pub(super) async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration, claim: Arc<Claim>) {
-    let all = async {
-        while requests.iter().any(Option::is_some) {
-            _ = next_reply(&mut requests).await;
-        }
-    };
+    let all = async { while next_reply(&mut requests).await.is_some() {} };
     let _ = tokio::time::timeout(ttl, all).await;
     claim.set_open(false);
 }
@@ -56,35 +52,32 @@ pub(super) async fn finish(mut requests: Vec<Option<Request>>, ttl: Duration, cl
 /// Repeats LOCK.RELEASE until the server executes the command or the caller drops the future. With
 /// the option `CANCEL`, the server refuses a delayed LOCK.ACQUIRE of the same owner. The first
 /// command contains this option only if an earlier request `is_pending`.
-pub(super) async fn release(
-    node: Arc<Node>,
-    command: Cmd,
-    is_pending: bool,
-) -> Result<Value, Error> {
+pub(super) async fn release(node: &Node, claim: &Claim, is_pending: bool) -> Answer {
+    let command = |cancels| claim.lock.release_command(&claim.owner, cancels);
     let mut pause = FIRST_RELEASE_PAUSE;
-    let cancel = command.clone().arg("CANCEL").arg(CANCEL_MS).to_owned();
-    let mut reply = call(&node, if is_pending { &cancel } else { &command }).await;
+    let mut reply = call(node, &command(is_pending)).await;
     while reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(MAX_RELEASE_PAUSE);
         // The server returns 0 if an earlier LOCK.RELEASE has already released the lock.
-        reply = call(&node, &cancel).await.map(|_| Value::Int(1));
+        reply = call(node, &command(true)).await.map(|_| Value::Int(1));
     }
     reply
 }
 
-/// Waits for the next reply, and returns it with the index of the server that sent it.
-pub(super) async fn next_reply(requests: &mut [Option<Request>]) -> (usize, Result<Value, Error>) {
+/// Waits for the next reply, and returns it with the index of the server that sent it. Returns
+/// `None` if no request is pending.
+pub(super) async fn next_reply(requests: &mut [Option<Request>]) -> Option<(usize, Answer)> {
     poll_fn(|context| {
         for (index, slot) in requests.iter_mut().enumerate() {
             if let Some(request) = slot
                 && let Poll::Ready(reply) = request.as_mut().poll(context)
             {
                 *slot = None;
-                return Poll::Ready((index, reply));
+                return Poll::Ready(Some((index, reply)));
             }
         }
-        Poll::Pending
+        if requests.iter().any(Option::is_some) { Poll::Pending } else { Poll::Ready(None) }
     })
     .await
 }

@@ -1,7 +1,7 @@
 //! Tests the quorum protocol without real servers. A model checker also runs the protocol with
 //! three simulated servers and many different orders of events.
 
-use super::protocol::{Attempt, Command, Event, Operation, Phase, Reply};
+use super::protocol::{Attempt, Event, Operation, Phase, Reply};
 use crate::clock::BootTime;
 use crate::token::Token;
 use crate::validity::{Loss, drift};
@@ -11,12 +11,8 @@ use std::time::Duration;
 const TTL: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-fn token(number: i64) -> Token {
-    number.into()
-}
-
 fn held(number: i64) -> Reply {
-    Reply::Held(token(number))
+    Reply::Held(Token(number))
 }
 
 fn at(ms: u64) -> BootTime {
@@ -26,27 +22,50 @@ fn at(ms: u64) -> BootTime {
 /// A simulated attempt to acquire a lock on three servers with the proposed token 7.
 struct Dialogue(Attempt);
 
+/// The phase after an event, and the requests that the event has caused.
+type Outcome = (Phase, Vec<(usize, Operation)>);
+
+const WAITS: Outcome = (Phase::Acquiring, Vec::new());
+
+fn holds(token: i64) -> Outcome {
+    (Phase::Held(Token(token)), Vec::new())
+}
+
+fn raises(server: usize, token: i64) -> Outcome {
+    (Phase::Acquiring, vec![(server, Operation::Extend(Token(token)))])
+}
+
+fn to_all(operation: Operation) -> Vec<(usize, Operation)> {
+    (0..3).map(|server| (server, operation)).collect()
+}
+
+fn ends(phase: Phase) -> Outcome {
+    (phase, to_all(Operation::Release))
+}
+
 impl Dialogue {
     fn start() -> Self {
-        let (attempt, commands) = Attempt::new(3, (TTL, TIMEOUT), token(7), at(0));
-        assert_eq!(operations(&commands), [Operation::Acquire(token(7)); 3]);
+        let mut attempt = Attempt::new(3, (TTL, TIMEOUT), Token(7), at(0));
+        assert_eq!(attempt.take_requests(), to_all(Operation::Acquire(Token(7))));
         Self(attempt)
     }
 
     /// Returns an attempt that holds the lock, because two of three servers have granted token 7.
     fn held() -> Self {
         let mut dialogue = Self::start();
-        assert_eq!(dialogue.reply(1, 0, held(7)), []);
-        assert_eq!(dialogue.reply(2, 1, held(7)), [Command::Acquired(token(7))]);
+        assert_eq!(dialogue.reply(1, 0, held(7)), WAITS);
+        assert_eq!(dialogue.reply(2, 1, held(7)), holds(7));
         dialogue
     }
 
-    fn timer(&mut self, ms: u64) -> Vec<Command> {
-        self.0.step(at(ms), Event::Timer)
+    fn timer(&mut self, ms: u64) -> Outcome {
+        self.0.step(at(ms), Event::Timer);
+        (self.0.phase(), self.0.take_requests())
     }
 
-    fn reply(&mut self, ms: u64, server: usize, reply: Reply) -> Vec<Command> {
-        self.0.step(at(ms), Event::Reply(server, reply))
+    fn reply(&mut self, ms: u64, server: usize, reply: Reply) -> Outcome {
+        self.0.step(at(ms), Event::Reply(server, reply));
+        (self.0.phase(), self.0.take_requests())
     }
 
     fn valid_until_ms(&self) -> u128 {
@@ -54,60 +73,51 @@ impl Dialogue {
     }
 }
 
-fn operations(commands: &[Command]) -> Vec<Operation> {
-    let operation = |command: &Command| match command {
-        Command::Send(_, operation) => Some(*operation),
-        _ => None,
-    };
-    commands.iter().filter_map(operation).collect()
-}
-
 #[test]
 fn smaller_tokens_are_raised_after_all_replies() {
     let mut dialogue = Dialogue::start();
-    assert_eq!(dialogue.reply(1, 0, held(8)), []);
-    assert_eq!(dialogue.reply(1, 2, held(12)), []);
-    let commands = dialogue.reply(2, 1, held(9));
+    assert_eq!(dialogue.reply(1, 0, held(8)), WAITS);
+    assert_eq!(dialogue.reply(1, 2, held(12)), WAITS);
     // Server 0 must raise its token from 8 to 9, so that two of the three servers have the same
     // token.
-    assert_eq!(commands, [Command::Send(0, Operation::Extend(token(9)))]);
-    assert_eq!(dialogue.reply(100, 0, held(9)), [Command::Acquired(token(9))]);
+    assert_eq!(dialogue.reply(2, 1, held(9)), raises(0, 9));
+    assert_eq!(dialogue.reply(100, 0, held(9)), holds(9));
     assert_eq!(dialogue.valid_until_ms(), 3_000);
 }
 
 #[test]
 fn a_server_with_a_clock_far_ahead_is_left_out() {
     let mut dialogue = Dialogue::start();
-    assert_eq!(dialogue.reply(1, 0, held(1_000_000)), []);
-    assert_eq!(dialogue.reply(2, 1, held(7)), []);
-    assert_eq!(dialogue.reply(3, 2, held(7)), [Command::Acquired(token(7))]);
+    assert_eq!(dialogue.reply(1, 0, held(1_000_000)), WAITS);
+    assert_eq!(dialogue.reply(2, 1, held(7)), WAITS);
+    assert_eq!(dialogue.reply(3, 2, held(7)), holds(7));
 }
 
 #[test]
 fn a_silent_server_costs_one_timeout_at_most() {
     let mut dialogue = Dialogue::start();
-    assert_eq!(dialogue.reply(1, 0, held(7)), []);
-    assert_eq!(dialogue.reply(1, 1, held(8)), []);
-    assert_eq!(dialogue.timer(199), []);
-    let commands = dialogue.timer(200);
-    assert_eq!(commands, [Command::Send(0, Operation::Extend(token(8)))]);
-    assert_eq!(dialogue.reply(201, 0, held(8)), [Command::Acquired(token(8))]);
+    assert_eq!(dialogue.reply(1, 0, held(7)), WAITS);
+    assert_eq!(dialogue.reply(1, 1, held(8)), WAITS);
+    assert_eq!(dialogue.timer(199), WAITS);
+    assert_eq!(dialogue.timer(200), raises(0, 8));
+    assert_eq!(dialogue.reply(201, 0, held(8)), holds(8));
 
     let mut dialogue = Dialogue::start();
-    assert_eq!(dialogue.reply(1, 0, held(7)), []);
-    assert_eq!(dialogue.timer(200)[0], Command::Failed { is_held: false });
+    assert_eq!(dialogue.reply(1, 0, held(7)), WAITS);
+    assert_eq!(dialogue.timer(200), ends(Phase::Failed { is_held: false }));
 }
 
 #[test]
 fn a_majority_of_replies_extends_the_lease() {
     let mut dialogue = Dialogue::held();
-    assert_eq!(operations(&dialogue.timer(1_000)), [Operation::Extend(token(7)); 3]);
-    assert_eq!(dialogue.reply(1_001, 0, held(7)), []);
-    assert_eq!(operations(&dialogue.timer(2_000)), [Operation::Extend(token(7)); 3]);
-    assert_eq!(dialogue.reply(2_002, 0, held(7)), []);
+    for ms in [1_000, 2_000] {
+        assert_eq!(dialogue.timer(ms).1, to_all(Operation::Extend(Token(7))));
+        assert_eq!(dialogue.reply(ms + 1, 0, held(7)), holds(7));
+        assert_eq!(dialogue.valid_until_ms(), 3_000);
+    }
     // Server 2 replies with token 99 instead of 7. A larger token also confirms that the client
     // holds the lock.
-    assert_eq!(dialogue.reply(2_003, 2, held(99)), [Command::Extended]);
+    assert_eq!(dialogue.reply(2_003, 2, held(99)), holds(7));
     assert_eq!(dialogue.valid_until_ms(), 5_000);
 }
 
@@ -115,13 +125,14 @@ fn a_majority_of_replies_extends_the_lease() {
 fn a_server_that_lost_the_hold_counts_again_from_the_next_round() {
     let mut dialogue = Dialogue::held();
     dialogue.timer(1_000);
-    let commands = dialogue.reply(1_001, 1, Reply::NotHeld);
-    assert_eq!(commands, [Command::Send(1, Operation::Acquire(token(7)))]);
-    assert_eq!(dialogue.reply(1_003, 1, held(7)), []);
-    assert_eq!(dialogue.reply(1_004, 0, held(7)), []);
+    assert_eq!(dialogue.reply(1_001, 1, Reply::NotHeld).1, [(1, Operation::Acquire(Token(7)))]);
+    assert_eq!(dialogue.reply(1_003, 1, held(7)), holds(7));
+    assert_eq!(dialogue.reply(1_004, 0, held(7)), holds(7));
+    assert_eq!(dialogue.valid_until_ms(), 3_000);
     dialogue.timer(2_000);
     dialogue.reply(2_001, 0, held(7));
-    assert_eq!(dialogue.reply(2_002, 1, held(7)), [Command::Extended]);
+    dialogue.reply(2_002, 1, held(7));
+    assert_eq!(dialogue.valid_until_ms(), 5_000);
 }
 
 #[test]
@@ -129,15 +140,10 @@ fn a_lock_ends_when_a_majority_loses_it_or_its_validity_ends() {
     let mut dialogue = Dialogue::held();
     dialogue.timer(1_000);
     dialogue.reply(1_001, 0, Reply::NotHeld);
-    let commands = dialogue.reply(1_002, 1, Reply::NotHeld);
-    assert_eq!(commands[0], Command::Lost(Loss::Ended));
-    assert_eq!(operations(&commands), [Operation::Release; 3]);
+    assert_eq!(dialogue.reply(1_002, 1, Reply::NotHeld), ends(Phase::Lost(Loss::Ended)));
 
-    let mut dialogue = Dialogue::held();
     let end = (TTL - drift(TTL)).as_millis() as u64;
-    let commands = dialogue.reply(end, 2, held(7));
-    assert_eq!(commands[0], Command::Lost(Loss::Expired));
-    assert_eq!(operations(&commands), [Operation::Release; 3]);
+    assert_eq!(Dialogue::held().reply(end, 2, held(7)), ends(Phase::Lost(Loss::Expired)));
 }
 
 #[test]
@@ -148,10 +154,8 @@ fn an_attempt_fails_as_soon_as_no_majority_is_possible() {
         ([Reply::Unknown, Reply::Unknown], false),
     ] {
         let mut dialogue = Dialogue::start();
-        assert_eq!(dialogue.reply(1, 0, replies[0]), []);
-        let commands = dialogue.reply(2, 2, replies[1]);
-        assert_eq!(commands[0], Command::Failed { is_held });
-        assert_eq!(operations(&commands), [Operation::Release; 3]);
+        assert_eq!(dialogue.reply(1, 0, replies[0]), WAITS);
+        assert_eq!(dialogue.reply(2, 2, replies[1]), ends(Phase::Failed { is_held }));
     }
 }
 
@@ -167,11 +171,10 @@ struct Deployment {
 struct State {
     servers: [Server; 3],
     attempts: [Option<Attempt>; 2],
-    /// The requests in transit from each client to each server, with their sequence numbers.
-    requests: [[Vec<(u8, Operation)>; 3]; 2],
-    replies: [[Vec<(u8, Reply)>; 3]; 2],
-    /// The sequence number of the latest request from each client to each server.
-    latest: [[u8; 3]; 2],
+    /// The requests in transit from each client to each server.
+    requests: [[Vec<Operation>; 3]; 2],
+    /// The reply in transit to the latest of these requests. A client ignores earlier replies.
+    replies: [[Option<Reply>; 3]; 2],
     /// The tokens of all acquired locks, in the order of their acquisition.
     acquired: Vec<Token>,
     /// For each attempt, the largest token that any client acquired before the attempt started.
@@ -220,42 +223,32 @@ impl Server {
             _ => {}
         }
         match self.hold {
-            Some((holder, held)) if holder == owner => Reply::Held(token(held)),
+            Some((holder, held)) if holder == owner => Reply::Held(Token(held)),
             _ => Reply::NotHeld,
         }
     }
 }
 
 impl State {
-    fn execute(&mut self, attempt: usize, commands: Vec<Command>) {
-        for command in commands {
-            match command {
-                // The model ignores LOCK.RELEASE, because `Action::Expire` can end a hold at any
-                // time.
-                Command::Send(_, Operation::Release) => {}
-                Command::Send(server, operation) => {
-                    self.latest[attempt][server] += 1;
-                    let number = self.latest[attempt][server];
-                    self.requests[attempt][server].push((number, operation));
-                }
-                Command::Acquired(token) => {
-                    let is_unique = !self.acquired.contains(&token);
-                    self.is_correct &= is_unique && Some(token) > self.floors[attempt];
-                    self.acquired.push(token);
-                }
-                _ => {}
-            }
+    fn send(&mut self, attempt: usize, requests: Vec<(usize, Operation)>) {
+        // The model ignores LOCK.RELEASE, because `Action::Expire` can end a hold at any time.
+        for (server, operation) in requests.into_iter().filter(|it| it.1 != Operation::Release) {
+            self.requests[attempt][server].push(operation);
+            self.replies[attempt][server] = None;
         }
     }
 
     fn step(&mut self, attempt: usize, event: Event) -> Option<()> {
         let known = self.attempts[attempt].as_mut()?;
-        let commands = known.step(at(0), event);
-        let is_over = known.phase() == Phase::Over;
-        self.execute(attempt, commands);
-        if is_over {
-            self.replies[attempt] = Default::default();
+        let before = known.phase();
+        known.step(at(0), event);
+        if let (Phase::Acquiring, Phase::Held(token)) = (before, known.phase()) {
+            let is_unique = !self.acquired.contains(&token);
+            self.is_correct &= is_unique && Some(token) > self.floors[attempt];
+            self.acquired.push(token);
         }
+        let requests = known.take_requests();
+        self.send(attempt, requests);
         Some(())
     }
 }
@@ -270,7 +263,6 @@ impl Model for Deployment {
             attempts: [None, None],
             requests: Default::default(),
             replies: Default::default(),
-            latest: Default::default(),
             acquired: Vec::new(),
             floors: [None, None],
             is_correct: true,
@@ -285,7 +277,7 @@ impl Model for Deployment {
                 if !state.requests[attempt][server].is_empty() {
                     actions.push(Action::Execute(attempt, server));
                 }
-                if !state.replies[attempt][server].is_empty() {
+                if state.replies[attempt][server].is_some() {
                     actions.push(Action::Deliver(attempt, server));
                 }
             }
@@ -301,22 +293,19 @@ impl Model for Deployment {
         match action {
             Action::Start(attempt) => {
                 // Both attempts propose the same token.
-                let timeout = Duration::ZERO;
-                let (started, commands) = Attempt::new(3, (TTL, timeout), token(2), at(0));
+                let mut started = Attempt::new(3, (TTL, Duration::ZERO), Token(2), at(0));
+                next.send(attempt, started.take_requests());
                 next.attempts[attempt] = Some(started);
                 next.floors[attempt] = next.acquired.iter().max().copied();
-                next.execute(attempt, commands);
             }
             Action::Execute(attempt, server) => {
-                let (number, operation) = next.requests[attempt][server].remove(0);
-                let reply = next.servers[server].execute(attempt, operation);
-                next.replies[attempt][server].push((number, reply));
+                let requests = &mut next.requests[attempt][server];
+                let reply = next.servers[server].execute(attempt, requests.remove(0));
+                next.replies[attempt][server] = requests.is_empty().then_some(reply);
             }
             Action::Deliver(attempt, server) => {
-                let (number, reply) = next.replies[attempt][server].remove(0);
-                if number == next.latest[attempt][server] {
-                    next.step(attempt, Event::Reply(server, reply))?;
-                }
+                let reply = next.replies[attempt][server].take()?;
+                next.step(attempt, Event::Reply(server, reply))?;
             }
             Action::TimeOut(attempt) => next.step(attempt, Event::Timer)?,
             Action::Expire(server) => next.servers[server].hold = None,
