@@ -1,7 +1,7 @@
 //! Tests locks in programs without an async runtime.
 
-use super::support::{Server, pass};
-use super::{KEY, TTL, kind_of, seat};
+use super::support::Server;
+use super::{KEY, SHORT, expect_extension, kind_of, seat, until};
 use redis::cmd;
 use redis_lock_client::{Error, ErrorKind, Hold};
 
@@ -9,13 +9,13 @@ use redis_lock_client::{Error, ErrorKind, Hold};
 fn work_on_this_thread_keeps_the_lock_and_learns_of_its_loss() {
     let server = Server::start();
     let mut client = server.client();
-    let lock = seat(server.port());
+    let lock = seat(server.port()).ttl(SHORT);
     let work = |hold: &Hold| {
-        pass(TTL * 2);
+        expect_extension(hold);
         hold.guard_blocking::<i64>(cmd("INCR").arg("count"))
     };
     assert_eq!(lock.run_blocking(work).expect("the lock is held"), 1);
-    assert!(!client.exists(KEY));
+    until("the lock is free", || !client.exists(KEY));
     let result = lock.run_blocking(|_| {
         client.say("DEL seat:42");
         Ok::<_, Error>(())

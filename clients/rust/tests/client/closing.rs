@@ -1,7 +1,7 @@
 //! Tests `Client::close`, and what a client keeps of its locks.
 
-use super::support::{Server, eventually};
-use super::{KEY, client_of, kind_of};
+use super::support::Server;
+use super::{KEY, client_of, kind_of, until};
 use redis_lock_client::{Client, Error, ErrorKind};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,7 +19,7 @@ async fn close_ends_waits_holds_and_connections() {
         assert_eq!(kind_of(locks.lock("work").run(closes).await), Some(ErrorKind::Lost));
         assert_eq!(kind_of(waiting.await.expect("no panic")), Some(ErrorKind::Closed));
         assert_eq!(kind_of(locks.lock("later").acquire().await), Some(ErrorKind::Closed));
-        eventually("no connections", || (client.info("connected_clients") == "1").then_some(()));
+        until("no connections", || client.info("connected_clients") == "1");
         // The work of the guard has not ended in time, so its lock stays.
         assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Lost));
         assert!(client.exists(KEY) && !client.exists("work"));
@@ -36,7 +36,7 @@ async fn a_released_lock_keeps_no_task() {
     }
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     // On a busy machine, some holds last long enough to open a subscription.
-    eventually("only the connections are left", || (tasks() < 10).then_some(()));
+    until("only the connections are left", || tasks() < 10);
     drop(locks);
-    eventually("they end with the client", || (tasks() == 0).then_some(()));
+    until("they end with the client", || tasks() == 0);
 }

@@ -1,4 +1,4 @@
-//! Tests the client against real servers.
+//! Tests what the scenarios of `clients/conformance` do not cover, against real servers.
 
 #[allow(dead_code, unused_imports, reason = "shared with other tests")]
 #[path = "../../../../tests/support/mod.rs"]
@@ -9,11 +9,13 @@ mod addresses;
 mod blocking;
 mod closing;
 mod cluster;
+mod connections;
 mod errors;
 mod losing;
 #[cfg(feature = "connection-manager")]
 mod manager;
 mod nested;
+mod nodes;
 mod proxy;
 mod quorum;
 mod releasing;
@@ -22,36 +24,52 @@ mod sentinel;
 mod tls;
 mod waiting;
 
-use redis_lock_client::{Client, Error, ErrorKind, Guard, Lock};
+use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
 use std::time::Duration;
-use tokio::task::JoinHandle;
+use support::{eventually, now};
 
-/// A ttl of one second is long enough for a busy machine, and short enough for tests that wait
-/// until the lease expires.
-const TTL: Duration = Duration::from_secs(1);
-
+const SECOND: Duration = Duration::from_secs(1);
+/// A lease that is neither extended nor expires during a test.
+const LONG: Duration = Duration::from_secs(1_000);
+/// A lease that is extended soon, and still leaves a busy machine several seconds for that.
+const SHORT: Duration = Duration::from_secs(9);
 /// A time limit, so that a broken test fails instead of hanging.
 const WAIT: Duration = Duration::from_secs(60);
+/// After this time, a release returns and goes on in the background.
+const MAX_RELEASE: Duration = Duration::from_millis(500);
 
 const KEY: &str = "seat:42";
 
 fn client_of(port: u16) -> Client {
-    Client::open(format!("redis://127.0.0.1:{port}/")).expect("an address")
+    Client::open(("127.0.0.1", port)).expect("an address")
 }
 
 fn seat(port: u16) -> Lock {
-    client_of(port).lock(KEY).ttl(TTL).wait(WAIT)
+    client_of(port).lock(KEY).ttl(LONG).wait(WAIT)
+}
+
+fn until(condition: &str, mut is_met: impl FnMut() -> bool) {
+    eventually(condition, || is_met().then_some(()));
 }
 
 fn expect_waiters(client: &mut support::Client, count: usize) {
-    let is_reached =
-        |client: &mut support::Client| client.info("redislock_queued") == count.to_string();
-    support::eventually("the callers wait", || is_reached(client).then_some(()));
+    until("the callers wait", || client.info("redislock_queued") == count.to_string());
 }
 
-/// Starts a task that waits for the lock.
-fn acquire_later(lock: Lock) -> JoinHandle<Guard> {
-    tokio::spawn(async move { lock.acquire().await.expect("a grant after the wait") })
+fn expect_extension(hold: &Hold) {
+    let end = now() + hold.time_left();
+    until("the lease is extended", || now() + hold.time_left() > end + SECOND && !hold.is_lost());
+}
+
+/// Releases a lock that must still be held. A busy machine may miss the time limit of the release.
+async fn release(guard: Guard) {
+    let start = now();
+    if let Err(error) = guard.release().await {
+        assert!(
+            error.kind() == ErrorKind::Unavailable && start.elapsed() >= MAX_RELEASE,
+            "{error}"
+        );
+    }
 }
 
 #[test]

@@ -1,36 +1,25 @@
 //! A proxy that can drop data between a client and its server.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
+#[derive(Clone)]
 pub struct Proxy {
     port: u16,
-    faults: Arc<Faults>,
+    faults: Arc<Mutex<Faults>>,
 }
 
 #[derive(Default)]
 struct Faults {
     /// Whether the proxy drops all data while it keeps the connections open.
-    is_silent: AtomicBool,
+    is_silent: bool,
     /// A word and a count. The proxy drops the replies to this number of requests with the word.
-    to_lose: Mutex<(String, usize)>,
-    lost: AtomicUsize,
-    accepted: AtomicUsize,
-    /// The proxy drops all data of its first `frozen` connections, but keeps these connections
-    /// open.
-    frozen: AtomicUsize,
-}
-
-impl Faults {
-    fn loses_reply(&self, request: &[u8]) -> bool {
-        let mut to_lose = self.to_lose.lock().expect("no panic");
-        let is_match = to_lose.1 > 0 && String::from_utf8_lossy(request).contains(&to_lose.0);
-        to_lose.1 -= usize::from(is_match);
-        is_match
-    }
+    to_lose: (&'static str, usize),
+    lost: usize,
+    accepted: usize,
+    /// The proxy is silent on its first `frozen` connections.
+    frozen: usize,
 }
 
 impl Proxy {
@@ -38,14 +27,16 @@ impl Proxy {
     pub async fn to(server: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let faults = Arc::<Faults>::default();
-        let shared = Arc::clone(&faults);
+        let proxy = Self { port, faults: Arc::default() };
+        let shared = proxy.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(serve(client, server, Arc::clone(&shared)));
+                let number = shared.faults().accepted;
+                shared.faults().accepted += 1;
+                tokio::spawn(shared.clone().serve(client, server, number));
             }
         });
-        Self { port, faults }
+        proxy
     }
 
     /// Starts a proxy for each server.
@@ -62,62 +53,51 @@ impl Proxy {
     }
 
     pub fn set_silent(&self, is_silent: bool) {
-        self.faults.is_silent.store(is_silent, Ordering::SeqCst);
+        self.faults().is_silent = is_silent;
     }
 
     /// Starts to drop all data of the currently open connections.
     pub fn freeze_open(&self) {
-        self.faults.frozen.store(self.faults.accepted.load(Ordering::SeqCst), Ordering::SeqCst);
+        let mut faults = self.faults();
+        faults.frozen = faults.accepted;
     }
 
-    pub fn lose_replies(&self, word: &str, count: usize) {
-        *self.faults.to_lose.lock().expect("no panic") = (word.to_owned(), count);
+    pub fn lose_replies(&self, word: &'static str, count: usize) {
+        self.faults().to_lose = (word, count);
     }
 
     pub fn lost_replies(&self) -> usize {
-        self.faults.lost.load(Ordering::SeqCst)
+        self.faults().lost
     }
-}
 
-async fn serve(client: TcpStream, server: u16, faults: Arc<Faults>) {
-    let Ok(server) = TcpStream::connect(("127.0.0.1", server)).await else {
-        return;
-    };
-    let closes_at_reply = AtomicBool::default();
-    let number = faults.accepted.fetch_add(1, Ordering::SeqCst) + 1;
-    let (from_client, to_client) = client.into_split();
-    let (from_server, to_server) = server.into_split();
-    tokio::select! {
-        () = forward(from_client, to_server, &faults, number, |request| {
-            if faults.loses_reply(request) {
-                closes_at_reply.store(true, Ordering::SeqCst);
+    fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock().expect("no panic")
+    }
+
+    /// Copies data until a side closes its connection, or a reply is to be lost.
+    async fn serve(self, mut client: TcpStream, server: u16, number: usize) -> std::io::Result<()> {
+        let mut server = TcpStream::connect(("127.0.0.1", server)).await?;
+        let (mut request, mut reply, mut loses_reply) = ([0; 4_096], [0; 4_096], false);
+        loop {
+            let (data, to, is_reply) = tokio::select! {
+                length = client.read(&mut request) => (&request[..length?], &mut server, false),
+                length = server.read(&mut reply) => (&reply[..length?], &mut client, true),
+            };
+            {
+                let mut faults = self.faults();
+                let (word, count) = faults.to_lose;
+                if data.is_empty() {
+                    return Ok(());
+                } else if faults.is_silent || number < faults.frozen {
+                    continue;
+                } else if is_reply && loses_reply {
+                    faults.lost += 1;
+                    return Ok(());
+                } else if !is_reply && count > 0 && String::from_utf8_lossy(data).contains(word) {
+                    (faults.to_lose.1, loses_reply) = (count - 1, true);
+                }
             }
-            true
-        }) => {}
-        () = forward(from_server, to_client, &faults, number, |_| {
-            let closes = closes_at_reply.load(Ordering::SeqCst);
-            faults.lost.fetch_add(usize::from(closes), Ordering::SeqCst);
-            !closes
-        }) => {}
-    }
-}
-
-/// Copies data until the connection closes or the function `passes` returns false.
-async fn forward(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    faults: &Faults,
-    number: usize,
-    passes: impl Fn(&[u8]) -> bool,
-) {
-    let mut buffer = [0; 4_096];
-    while let Ok(length @ 1..) = from.read(&mut buffer).await {
-        if faults.is_silent.load(Ordering::SeqCst) || number <= faults.frozen.load(Ordering::SeqCst)
-        {
-            continue;
-        }
-        if !passes(&buffer[..length]) || to.write_all(&buffer[..length]).await.is_err() {
-            return;
+            to.write_all(data).await?;
         }
     }
 }

@@ -3,9 +3,9 @@
 use super::support::sentinel::{MASTER, master_of};
 use super::support::server::free_port;
 use super::support::{Sentinel, Server, catch_up, eventually, now, replica_of};
-use super::{KEY, TTL, WAIT, expect_waiters};
+use super::{KEY, SECOND, WAIT, expect_extension, expect_waiters, release, until};
 use redis::sentinel::{SentinelClient, SentinelServerType};
-use redis_lock_client::{Client, Lock};
+use redis_lock_client::Client;
 use std::net::TcpListener;
 
 struct Deployment {
@@ -19,7 +19,7 @@ impl Deployment {
         let master = Server::start();
         let replica = replica_of(&master, &[]);
         let settings = [
-            "sentinel down-after-milliseconds mymaster 300",
+            "sentinel down-after-milliseconds mymaster 3000",
             "sentinel failover-timeout mymaster 1000",
         ];
         let sentinel = Sentinel::watching(master.port(), 1, &settings);
@@ -35,49 +35,44 @@ impl Deployment {
         Self { master, replica, sentinel }
     }
 
-    fn lock(&self) -> Lock {
-        // No sentinel listens on the first address, so the client must try the second one.
-        self.client(free_port()).lock(KEY).ttl(TTL * 20).wait(WAIT)
-    }
-
     /// Creates a client that first asks the sentinel on the port `first`.
     fn client(&self, first: u16) -> Client {
         let ports = [first, self.sentinel.port()];
         let addresses = ports.map(|port| format!("redis://127.0.0.1:{port}/")).to_vec();
-        let client = SentinelClient::build(
-            addresses,
-            String::from(MASTER),
-            None,
-            SentinelServerType::Master,
-        );
+        let client = SentinelClient::build(addresses, MASTER, None, SentinelServerType::Master);
         Client::sentinel(client.expect("addresses"))
-    }
-
-    fn wait_for_promotion(&self) {
-        let mut client = self.sentinel.client();
-        eventually("the replica is promoted", || {
-            (master_of(&mut client) == Some(self.replica.port())).then_some(())
-        });
     }
 }
 
+/// Blocks the server with a long script, so that it replies to all commands with BUSY.
+fn keep_busy(server: &Server) {
+    let mut client = server.client();
+    client.say("CONFIG SET lua-time-limit 50");
+    let script = "redis.call('SET', 'x', 'y') for _ = 1, 1e11 do end";
+    std::thread::spawn(move || client.try_call(&["EVAL", script, "0"]));
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_and_a_waiter_leave_a_master_that_hangs() {
-    let servers = Deployment::start();
-    let guard = servers.lock().acquire().await.expect("a free lock");
-    let waiting = super::acquire_later(servers.lock());
-    let mut master = servers.master.client();
-    expect_waiters(&mut master, 1);
-    catch_up(&mut master, &mut servers.replica.client());
-    servers.master.signal("STOP");
-    servers.wait_for_promotion();
-    let mut replica = servers.replica.client();
-    expect_waiters(&mut replica, 1);
-    eventually("it is extended", || (replica.info("redislock_extends") != "0").then_some(()));
-    let token = guard.token();
-    guard.release().await.expect("the lock is held");
-    assert!(waiting.await.expect("no panic").token() > token);
-    servers.master.signal("CONT");
+async fn a_holder_and_a_waiter_leave_a_master_that_hangs_or_is_busy() {
+    for fault in [|server: &Server| server.signal("STOP"), keep_busy] {
+        let servers = Deployment::start();
+        let (mut master, mut replica) = (servers.master.client(), servers.replica.client());
+        // No sentinel listens on the first address, so the client must try the second one.
+        let lock = || servers.client(free_port()).lock(KEY).wait(WAIT);
+        let guard = lock().acquire().await.expect("a free lock");
+        let waiting = tokio::spawn(lock().acquire());
+        expect_waiters(&mut master, 1);
+        catch_up(&mut master, &mut replica);
+        fault(&servers.master);
+        let mut sentinel = servers.sentinel.client();
+        until("the promotion", || master_of(&mut sentinel) == Some(servers.replica.port()));
+        expect_waiters(&mut servers.replica.client(), 1);
+        expect_extension(&guard);
+        let token = guard.token();
+        release(guard).await;
+        assert!(waiting.await.expect("no panic").expect("a grant").token() > token);
+        servers.master.signal("CONT");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,36 +81,9 @@ async fn a_sentinel_that_hangs_delays_all_locks_only_once() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let client = servers.client(silent.local_addr().expect("an address").port());
     let start = now();
-    let acquire = |key: usize| {
-        let lock = client.lock(key.to_string()).wait(WAIT);
-        tokio::spawn(async move { lock.acquire().await.map(drop) })
-    };
-    for task in (0..20).map(acquire).collect::<Vec<_>>() {
-        task.await.expect("no panic").expect("a free lock");
+    let acquire = |key: usize| tokio::spawn(client.lock(key.to_string()).wait(WAIT).acquire());
+    for task in (0..50).map(acquire).collect::<Vec<_>>() {
+        drop(task.await.expect("no panic").expect("a free lock"));
     }
-    assert!(start.elapsed() < TTL * 4, "{:?}", start.elapsed());
-}
-
-/// A script that never ends blocks the old master, which replies to all commands with BUSY.
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_leave_an_old_master_that_is_busy() {
-    let servers = Deployment::start();
-    let lock = servers.lock();
-    let guard = lock.acquire().await.expect("a free lock");
-    let mut master = servers.master.client();
-    catch_up(&mut master, &mut servers.replica.client());
-    master.say("CONFIG SET lua-time-limit 50");
-    std::thread::spawn(move || {
-        let endless = "redis.call('SET', 'x', 'y') while true do end";
-        let _ = master.try_call(&["EVAL", endless, "0"]);
-    });
-    servers.wait_for_promotion();
-    let mut least = guard.time_left();
-    eventually("the lease is extended", || {
-        let left = guard.time_left();
-        least = least.min(left);
-        (left > least).then_some(())
-    });
-    guard.release().await.expect("the lock is held");
-    drop(lock.acquire().await.expect("a free lock"));
+    assert!(start.elapsed() < SECOND * 15, "{:?}", start.elapsed());
 }

@@ -2,7 +2,7 @@
 
 use super::support::Server;
 use super::support::server::free_port;
-use super::{KEY, WAIT};
+use super::{KEY, WAIT, release};
 use redis::TlsCertificates;
 use redis_lock_client::Client;
 use std::path::Path;
@@ -39,5 +39,5 @@ async fn a_lock_works_over_tls() {
     let client = Client::open(redis.get_connection_info().clone()).expect("an address");
     let guard = client.lock(KEY).wait(WAIT).acquire().await.expect("a free lock");
     assert!(server.client().is_live(KEY, guard.token().get()));
-    guard.release().await.expect("the lock is held");
+    release(guard).await;
 }

@@ -1,0 +1,84 @@
+//! Tests connections that break or fall silent.
+
+use super::nodes::{Nodes, client_on};
+use super::proxy::Proxy;
+use super::support::Server;
+use super::{KEY, LONG, SHORT, WAIT, expect_extension, kind_of, release, seat, until};
+use redis_lock_client::ErrorKind;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_outlives_closed_connections() {
+    for nodes in Nodes::both(&[]) {
+        let lock = nodes.lock();
+        for _ in 0..3 {
+            let guard = lock.try_acquire().await.expect("a free lock");
+            nodes.tell_all("CLIENT KILL TYPE normal SKIPME yes");
+            release(guard).await;
+            nodes.wait_until_free();
+            nodes.tell_all("CLIENT KILL TYPE normal SKIPME yes");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_whose_reply_was_lost_is_used_or_released() {
+    let server = Server::start();
+    let mut client = server.client();
+    let proxy = Proxy::to(server.port()).await;
+    let lock = seat(proxy.port());
+    proxy.lose_replies("LOCK.ACQUIRE", 1);
+    let guard = lock.acquire().await.expect("a free lock");
+    assert_eq!((proxy.lost_replies(), client.fence(KEY)), (1, Some(guard.token().get())));
+    release(guard).await;
+
+    proxy.lose_replies("LOCK.ACQUIRE", usize::MAX);
+    assert_eq!(kind_of(lock.try_acquire().await), Some(ErrorKind::Unavailable));
+    assert!(proxy.lost_replies() > 1);
+    until("the lock is free", || !client.exists(KEY));
+
+    // The client also releases the lock if the caller gives up before the reply arrives.
+    let task = tokio::spawn(lock.acquire());
+    until("the lock is granted", || client.exists(KEY));
+    task.abort();
+    until("the lock is free", || !client.exists(KEY));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_whose_reply_was_lost_is_repeated() {
+    for nodes in Nodes::both(&[]) {
+        let proxies = Proxy::to_each(nodes.ports()).await;
+        let lock = client_on(proxies.iter().map(Proxy::port)).lock(KEY).ttl(LONG);
+        let guard = lock.acquire().await.expect("a free lock");
+        proxies.iter().for_each(|proxy| proxy.lose_replies("LOCK.RELEASE", 1));
+        release(guard).await;
+        until("the replies are lost", || proxies.iter().all(|proxy| proxy.lost_replies() == 1));
+        nodes.wait_until_free();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_during_an_outage_is_repeated() {
+    for mut nodes in Nodes::both(&["appendonly yes", "appendfsync always"]) {
+        let guard = nodes.lock().acquire().await.expect("a free lock");
+        nodes.0.iter_mut().for_each(Server::kill);
+        assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Unavailable));
+        nodes.0.iter_mut().for_each(Server::start_again);
+        nodes.wait_until_free();
+    }
+}
+
+/// After a restart, a firewall can silently drop the packets of existing connections.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_survives_the_silent_loss_of_all_connections() {
+    for nodes in Nodes::both(&[]) {
+        let proxies = Proxy::to_each(nodes.ports()).await;
+        let lock = client_on(proxies.iter().map(Proxy::port)).lock(KEY).ttl(SHORT).wait(WAIT);
+        // A release opens the connection that extensions use.
+        release(lock.acquire().await.expect("a free lock")).await;
+        let guard = lock.acquire().await.expect("a free lock");
+        proxies.iter().for_each(Proxy::freeze_open);
+        expect_extension(&guard);
+        release(guard).await;
+        nodes.wait_until_free();
+    }
+}
