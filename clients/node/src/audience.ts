@@ -1,46 +1,32 @@
-/** A wait or a hold, as the connections see it. */
-export interface Listener {
-  readonly owner: { readonly name: string };
-  readonly keys: readonly string[];
-  /** The slot of the keys in a cluster. */
-  readonly slot: number | undefined;
-  /** The address of the master that got the latest command. */
-  readonly address: string | undefined;
-  /** Makes it ask the server again. */
-  wake(): void;
-  /** Ends the wait with an error, or the hold with a loss. */
-  interrupt(reason: string): void;
-  /** Gives up freeing the lock at the end of the process. */
-  forget(): void;
-}
+import type { Claim } from './claim';
 
 /** All waits and holds of one `Locks`, and what the server does not offer them. */
 export class Audience {
-  readonly all = new Set<Listener>();
+  readonly all = new Set<Claim>();
   /** The user may not use the channels. */
   lacksChannels = false;
   lacksShardChannels = false;
   /** Older modules know NOTIFY only with QUEUE. */
   lacksLossReports = false;
-  private readonly byOwner = new Map<string, Set<Listener>>();
+  private readonly byOwner = new Map<string, Set<Claim>>();
 
-  add(listener: Listener): void {
-    const { name } = listener.owner;
-    this.all.add(listener);
-    this.byOwner.set(name, (this.byOwner.get(name) ?? new Set<Listener>()).add(listener));
+  add(claim: Claim): void {
+    const { name } = claim.owner;
+    this.all.add(claim);
+    this.byOwner.set(name, (this.byOwner.get(name) ?? new Set<Claim>()).add(claim));
   }
 
-  delete(listener: Listener): void {
-    const listeners = this.byOwner.get(listener.owner.name);
-    this.all.delete(listener);
-    if (listeners?.delete(listener) && listeners.size === 0) this.byOwner.delete(listener.owner.name);
+  delete(claim: Claim): void {
+    const claims = this.byOwner.get(claim.owner.name);
+    this.all.delete(claim);
+    if (claims?.delete(claim) && claims.size === 0) this.byOwner.delete(claim.owner.name);
   }
 
-  at(address: string): Listener[] {
-    return [...this.all].filter((listener) => listener.address === address);
+  at(address: string): Claim[] {
+    return [...this.all].filter((claim) => claim.address === address);
   }
 
   readonly wake = (owner: string): void => {
-    for (const listener of this.byOwner.get(owner) ?? []) listener.wake();
+    for (const claim of this.byOwner.get(owner) ?? []) claim.wake();
   };
 }

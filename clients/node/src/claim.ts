@@ -1,4 +1,3 @@
-import type { Listener } from './audience';
 import type { Command } from './drivers/driver';
 import { hasCode, mayHaveRun, textOf } from './errors';
 import { forgetAtExit, sendAtExit } from './farewell';
@@ -15,13 +14,16 @@ export const POLL_MS = 50;
 const CANCEL_MS = 10_000;
 
 /** One request for a lock, from its first command until the server has forgotten it. */
-export class Claim implements Listener {
+export class Claim {
   readonly alarm: Alarm;
   readonly label: string;
+  /** The slot of the keys in a cluster. */
   readonly slot: number | undefined;
   /** Whether an ACQUIRE got no answer, and may still reach the server. */
   inDoubt = false;
+  /** Makes the wait or the hold ask the server again. */
   wake = ignore;
+  /** Ends the wait with an error, or the hold with a loss. */
   interrupt: (reason: string) => void = ignore;
   /** Returns the command that ends the claim now, if one is needed. */
   farewell = (): Command | undefined => this.releaseCommand();
@@ -43,6 +45,7 @@ export class Claim implements Listener {
     sendAtExit(this);
   }
 
+  /** The address of the master that got the latest command. */
   get address(): string | undefined {
     return this.master?.address;
   }
@@ -96,6 +99,7 @@ export class Claim implements Listener {
     if (!this.inDoubt) for (const key of this.keys) this.owner.keys.delete(key);
   }
 
+  /** Gives up freeing the lock at the end of the process. */
   forget(): void {
     forgetAtExit(this);
     this.link.audience.delete(this);

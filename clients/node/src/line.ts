@@ -1,16 +1,9 @@
 import type { Connection } from './drivers/driver';
+import type { Master } from './master';
 import { afterReading, ignore, now, Silence, Timer } from './time';
 
 /** A connection that is silent for this long is checked. If it owes an answer, it counts as dead. */
 export const SILENCE_MS = 3000;
-
-export interface LineEvents {
-  /** The line has been unused for SILENCE_MS. It is checked next, unless this call ends it. */
-  onIdle(line: Line): void;
-  /** The line takes no more commands. */
-  onEnd(line: Line, hasFailed: boolean): void;
-  onClose(line: Line): void;
-}
 
 /** One of the package's own connections, from its opening to its first failure. */
 export class Line {
@@ -29,7 +22,7 @@ export class Line {
   private silentSince = this.since;
   private readonly timer = new Timer(() => afterReading(() => this.check())).set(this.since + SILENCE_MS);
 
-  constructor(connection: Promise<Connection>, private readonly events: LineEvents) {
+  constructor(connection: Promise<Connection>, private readonly master: Master) {
     this.opened = new Promise((resolve, reject) => {
       this.failOpening = reject;
       this.open(connection).then(resolve, this.close);
@@ -66,7 +59,7 @@ export class Line {
     // The client library may be in the middle of reporting an error.
     queueMicrotask(() => this.connection?.close());
     this.leave(reason !== undefined);
-    this.events.onClose(this);
+    this.master.onClose(this);
   };
 
   private count(topic: string, change: number): void {
@@ -78,7 +71,7 @@ export class Line {
   private leave(hasFailed: boolean): void {
     if (this.isRetired) return;
     this.isRetired = true;
-    this.events.onEnd(this, hasFailed);
+    this.master.onEnd(this, hasFailed);
   }
 
   private async open(prepared: Promise<Connection>): Promise<void> {
@@ -93,7 +86,7 @@ export class Line {
   private check(): void {
     if (now() >= this.silentSince + SILENCE_MS) {
       if (this.pending > 0 || !this.isOpen) this.close(new Silence());
-      else this.events.onIdle(this);
+      else this.master.onIdle(this);
       if (!this.failure) this.use((connection) => connection.send(['ping'])).catch(ignore);
     }
     if (!this.failure) this.timer.set(this.silentSince + SILENCE_MS);

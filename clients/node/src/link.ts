@@ -93,10 +93,10 @@ export class Link {
 
   private async end(): Promise<void> {
     const { all } = this.audience;
-    for (const listener of [...all]) listener.interrupt(CLOSED);
+    for (const claim of [...all]) claim.interrupt(CLOSED);
     if (all.size > 0) await within(RELEASE_MS, new Promise<void>((resolve) => (this.onEmpty = resolve))).catch(ignore);
     this.hasEnded = true;
-    for (const listener of all) listener.forget();
+    for (const claim of all) claim.forget();
     for (const master of this.masters.values()) master.close();
     this.driver.watchers.delete(this.onChange);
   }
@@ -104,7 +104,7 @@ export class Link {
   private readonly onChange = (): void => {
     const isClosed = this.isClosed();
     for (const master of this.masters.values()) master[isClosed ? 'close' : 'reconnect']();
-    if (isClosed) for (const listener of [...this.audience.all]) listener.interrupt(CLIENT_CLOSED);
+    if (isClosed) for (const claim of [...this.audience.all]) claim.interrupt(CLIENT_CLOSED);
   };
 
   private ownerOf(slot: number | undefined): string | undefined {
@@ -124,7 +124,7 @@ export class Link {
   private masterAt(address: string): Master {
     let master = this.masters.get(address);
     if (!master) {
-      this.masters.set(address, (master = new Master(address, this.driver, this.audience, this)));
+      this.masters.set(address, (master = new Master(address, this)));
       this.driver.watchers.add(this.onChange);
     }
     return master;

@@ -1,7 +1,7 @@
-import type { Audience } from './audience';
-import type { Address, Command, Connection, Driver } from './drivers/driver';
+import type { Address, Command, Connection } from './drivers/driver';
 import { isOutdated } from './errors';
-import { Line, type LineEvents } from './line';
+import { Line } from './line';
+import type { Link } from './link';
 import { Notices } from './notices';
 import { Pool } from './pool';
 import { ignore, now } from './time';
@@ -18,7 +18,7 @@ export type Lane = [pool: 'requests' | 'extensions', topic: string];
  * The package's connections to one master. The user's connection may be blocked, and it reconnects too slowly to
  * notice a restart at once. Outside a cluster, each new connection looks for the current master.
  */
-export class Master implements LineEvents {
+export class Master {
   readonly notices: Notices;
   /** Where the latest connection went. It stays known after the client has closed. */
   endpoint?: Address;
@@ -28,13 +28,8 @@ export class Master implements LineEvents {
   private readonly lines = new Set<Line>();
   private readonly pools = { requests: new Pool(() => this.open()), extensions: new Pool(() => this.open()) };
 
-  constructor(
-    readonly address: string,
-    private readonly driver: Driver,
-    private readonly audience: Audience,
-    private readonly link: { isClosed(): boolean; onUnused(master: Master): void },
-  ) {
-    this.notices = new Notices(address, audience, () => (link.isClosed() ? undefined : this.open()));
+  constructor(readonly address: string, private readonly link: Link) {
+    this.notices = new Notices(address, link.audience, () => (link.isClosed() ? undefined : this.open()));
   }
 
   send(command: Command, asking: boolean, lane?: Lane): Promise<unknown> {
@@ -62,12 +57,14 @@ export class Master implements LineEvents {
     for (const line of [...this.lines]) line.close();
   }
 
+  /** The line has been unused for SILENCE_MS. It is checked next, unless this call ends it. */
   onIdle(line: Line): void {
-    const isUnused = now() - this.usedAt > UNUSED_MS && this.audience.at(this.address).length === 0;
+    const isUnused = now() - this.usedAt > UNUSED_MS && this.link.audience.at(this.address).length === 0;
     if (isUnused || this.link.isClosed()) this.link.onUnused(this);
     else if (Object.values(this.pools).some(({ lines }) => lines.indexOf(line) > 0)) line.retire();
   }
 
+  /** The line takes no more commands. */
   onEnd(line: Line, hasFailed: boolean): void {
     this.isSuspect ||= hasFailed;
     for (const pool of Object.values(this.pools)) pool.remove(line);
@@ -90,14 +87,14 @@ export class Master implements LineEvents {
       if (other) return this.use(other, request, topic);
       if (isOutdated(error)) {
         this.isSuspect = true;
-        if (!this.driver.cluster) this.reconnect(YOUNG_MS);
+        if (!this.link.driver.cluster) this.reconnect(YOUNG_MS);
       }
       throw error;
     });
   }
 
   private open(): Line {
-    const connection = this.driver.duplicate(this.address);
+    const connection = this.link.driver.duplicate(this.address);
     const line = new Line(connection, this);
     this.lines.add(line);
     line.opened.then(async () => (this.endpoint = (await connection).endpoint?.())).catch(ignore);

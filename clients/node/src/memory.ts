@@ -99,9 +99,9 @@ export class MemoryLocks extends DriverLocks {
   /** Takes the lock from all its holders, as DEL does. Returns whether it was held. */
   lose(key: string): boolean {
     const holds = this.server.entries.filter(({ keys, token }) => token && keys.includes(key));
-    for (const listener of [...this.link.audience.all]) {
-      const isHolder = listener.keys.includes(key) && holds.some(({ owner }) => owner === listener.owner.name);
-      if (isHolder) listener.interrupt('lose() was called');
+    for (const claim of [...this.link.audience.all]) {
+      const isHolder = claim.keys.includes(key) && holds.some(({ owner }) => owner === claim.owner.name);
+      if (isHolder) claim.interrupt('lose() was called');
     }
     for (const hold of holds) this.server.remove(hold);
     return holds.length > 0;
