@@ -1,6 +1,6 @@
 import type { Command } from './drivers/driver';
 import { hasCode, mayHaveRun, textOf } from './errors';
-import { forgetAtExit, sendAtExit } from './farewell';
+import { forgetAtExit, sendAtExit } from './exit';
 import type { Link } from './link';
 import type { Lane, Master } from './master';
 import type { KeyList, Settings } from './options';

@@ -2,9 +2,10 @@
 // would go on without its lock. So a thread sends the commands while the main thread stands still.
 
 import { Worker } from 'node:worker_threads';
+import type { Claim } from './claim';
 import type { Address, Command } from './drivers/driver';
 import { textOf } from './errors';
-import { ExitWatch } from './exit';
+import type { Link } from './link';
 import { now } from './time';
 
 /** The longest time for which releasing holds anybody up. */
@@ -21,29 +22,6 @@ const COURIER = `
   }))).then(step);
   step();`;
 
-interface Servers {
-  endpoints(): Address[];
-}
-
-interface Sender {
-  readonly link: Servers;
-  readonly settings: { handleSignals?: boolean | undefined };
-  farewell(): Command | undefined;
-}
-
-const pending = new Set<Sender>();
-const watch = new ExitWatch(sendAll);
-
-/** Sends the farewell at the end of the process, unless `forgetAtExit` is called first. */
-export function sendAtExit(sender: Sender): void {
-  pending.add(sender);
-  watch.count(1, sender.settings.handleSignals !== false);
-}
-
-export function forgetAtExit(sender: Sender): void {
-  if (pending.delete(sender)) watch.count(-1, sender.settings.handleSignals !== false);
-}
-
 function encode(command: Command): string {
   const words = command.map((word) => `$${Buffer.byteLength(word)}\r\n${word.toString()}\r\n`);
   return `*${words.length}\r\n${words.join('')}`;
@@ -57,10 +35,10 @@ function letterTo({ socket, tls, username, password, db }: Address, commands: Co
 }
 
 /** Returns a counter, which becomes 1 when the thread has started, and 2 when it is done. */
-function startCourier(servers: Servers): Int32Array | undefined {
-  const commands = [...pending].map((it) => it.link === servers && it.farewell()).filter((command) => !!command);
+function startCourier(link: Link, claims: Claim[]): Int32Array | undefined {
+  const commands = claims.map((it) => it.link === link && it.farewell()).filter((command) => !!command);
   // Each master of a cluster gets all commands, and refuses those for the slots of others.
-  const letters = servers.endpoints().map((address) => letterTo(address, commands));
+  const letters = link.endpoints().map((address) => letterTo(address, commands));
   if (commands.length === 0 || letters.length === 0) return;
   const steps = new Int32Array(new SharedArrayBuffer(4));
   try {
@@ -73,9 +51,8 @@ function startCourier(servers: Servers): Int32Array | undefined {
   }
 }
 
-function sendAll(): void {
-  const couriers = [...new Set([...pending].map(({ link }) => link))].flatMap((link) => startCourier(link) ?? []);
-  pending.clear();
+export function sendFarewells(claims: Claim[]): void {
+  const couriers = [...new Set(claims.map(({ link }) => link))].flatMap((link) => startCourier(link, claims) ?? []);
   for (const [step, ms] of [START_MS, RELEASE_MS].entries()) {
     const end = now() + ms;
     for (const steps of couriers) Atomics.wait(steps, 0, step, end - now());
