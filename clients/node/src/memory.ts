@@ -25,10 +25,9 @@ class MemoryServer implements Driver {
   isClosed = (): boolean => false;
 
   duplicate(): Promise<Connection> {
-    const subscribe: Connection['subscribe'] = (_, onMessage) => Promise.resolve((this.notify = onMessage));
+    const subscribe: Connection['subscribe'] = (_, __, onMessage) => Promise.resolve((this.notify = onMessage));
     const send = (command: Command) => Promise.resolve().then(() => this.answer(command.map(String)));
-    const done = () => Promise.resolve();
-    return Promise.resolve({ send, subscribe, open: done, subscribeToShard: done, close: ignore });
+    return Promise.resolve({ send, subscribe, open: () => Promise.resolve(), close: ignore });
   }
 
   private holderOf(key: string, token: number): Entry | undefined {

@@ -25,9 +25,8 @@ const isForbidden = (error: unknown): boolean => /^(NOPERM|ERR unknown command) 
 export class Notices {
   line?: Line;
   private readonly channel = uniqueName('grants');
-  private listening = false;
-  /** The slots with a shard channel, and whether the server has confirmed it. */
-  private readonly slots = new Map<number, boolean>();
+  /** Whether the server has confirmed the channel of a slot. The plain channel has no slot. */
+  private readonly confirmed = new Map<number | undefined, boolean>();
   private readonly retry = new Timer(() => this.audience.at(this.address).length > 0 && this.listen());
 
   constructor(
@@ -43,53 +42,46 @@ export class Notices {
 
   listen(): void {
     if (this.line || this.audience.lacksChannels) return;
-    const line = (this.line = this.open());
-    line?.use((connection) => connection.subscribe(this.channel, this.audience.wake)).then(
-      () => {
-        if (this.line !== line) return;
-        this.listening = true;
-        this.wake();
-      },
-      (error) => {
-        this.audience.lacksChannels ||= isForbidden(error);
-        line.close();
-      },
-    );
+    this.line = this.open();
+    if (this.line) this.subscribe(this.line, undefined);
   }
 
   /** Whether a waiter need not poll. Subscribes to the channel of its slot if that is missing. */
   hearsGrants(slot: number | undefined): boolean {
-    if (!this.line || !this.listening || this.audience.lacksChannels) return false;
-    if (slot === undefined) return true;
-    if (!this.slots.has(slot) && !this.audience.lacksShardChannels) this.listenToSlot(this.line, slot);
-    return this.slots.get(slot) === true;
+    if (!this.line || !this.confirmed.get(undefined) || this.audience.lacksChannels) return false;
+    if (!this.confirmed.has(slot) && !this.audience.lacksShardChannels) this.subscribe(this.line, slot);
+    return this.confirmed.get(slot) === true;
   }
 
   onEnd(): void {
-    if (this.listening) this.wake(); // The master may have gone, or a slot may have moved.
+    if (this.confirmed.get(undefined)) this.wake(); // The master may have gone, or a slot may have moved.
     this.line = undefined;
-    this.listening = false;
-    this.slots.clear();
+    this.confirmed.clear();
     this.retry.set(now() + RECONNECT_MS);
   }
 
-  private listenToSlot(line: Line, slot: number): void {
-    if (this.slots.size > SPARE_CHANNELS + 2 * this.audience.all.size) return line.close();
-    this.slots.set(slot, false);
-    line.use((connection) => connection.subscribeToShard(this.channelOf(slot))).then(
+  private subscribe(line: Line, slot: number | undefined): void {
+    const { audience } = this;
+    if (this.confirmed.size > SPARE_CHANNELS + 2 * audience.all.size) return line.close();
+    this.confirmed.set(slot, false);
+    const isShard = slot !== undefined;
+    line.use((connection) => connection.subscribe(this.channelOf(slot), isShard, audience.wake)).then(
       () => {
         if (this.line !== line) return;
-        this.slots.set(slot, true);
+        this.confirmed.set(slot, true);
         this.wake(slot);
       },
-      (error) => (isForbidden(error) ? (this.audience.lacksShardChannels = true) : line.close()),
+      (error) => {
+        if (isForbidden(error)) audience[isShard ? 'lacksShardChannels' : 'lacksChannels'] = true;
+        if (!isShard || !isForbidden(error)) line.close();
+      },
     );
   }
 
   /** Wakes those who may have missed a message. */
   private wake(slot?: number): void {
-    for (const listener of this.audience.at(this.address)) {
-      if (slot === undefined || listener.slot === slot) listener.wake();
+    for (const claim of this.audience.at(this.address)) {
+      if (slot === undefined || claim.slot === slot) claim.wake();
     }
   }
 }

@@ -14,9 +14,8 @@ export interface Address {
 export interface Connection {
   open(onBreak: (error: Error) => void): Promise<unknown>;
   send(command: Command): Promise<unknown>;
-  subscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
-  /** Adds a channel to the subscription. The connection breaks if its slot moves. */
-  subscribeToShard(channel: string): Promise<unknown>;
+  /** All channels have the same `onMessage`. The connection breaks if the slot of a shard channel moves. */
+  subscribe(channel: string, isShard: boolean, onMessage: (text: string) => void): Promise<unknown>;
   endpoint?(): Address;
   close(): void;
 }

@@ -69,11 +69,11 @@ function connectionLike(client: IoRedis, place?: Place): Connection {
       return copy.on('error', onBreak).on('connect', () => copy.stream?.unref()).connect();
     },
     send: (command) => copy.call(...command),
-    subscribe(channel, onMessage) {
+    subscribe(channel, isShard, onMessage) {
       deliver = onMessage;
-      return copy.subscribe(channel);
+      if (!isShard) return copy.subscribe(channel);
+      return copy.ssubscribe?.(channel) ?? Promise.reject(new Error('ERR unknown command here'));
     },
-    subscribeToShard: (channel) => copy.ssubscribe?.(channel) ?? Promise.reject(new Error('ERR unknown command here')),
     endpoint: () => addressOf(copy),
     close: () => copy.disconnect(),
   };

@@ -54,15 +54,13 @@ function connectionLike(client: Single, place?: object): Connection {
     commandsQueueMaxLength: undefined,
     commandOptions: { timeout: undefined },
   });
-  let deliver: (text: string) => void;
   return {
     open(onBreak) {
       copy.on('error', onBreak).on('sharded-channel-moved', () => onBreak(new Error('a slot has moved'))).unref();
       return copy.connect();
     },
     send: (command) => copy.sendCommand(command),
-    subscribe: (channel, onMessage) => copy.subscribe(channel, (deliver = onMessage)),
-    subscribeToShard: (channel) => copy.sSubscribe(channel, deliver),
+    subscribe: (channel, isShard, onMessage) => copy[isShard ? 'sSubscribe' : 'subscribe'](channel, onMessage),
     endpoint: () => ({ socket: { port: 6379, ...socket }, tls: !!socket.tls, username, password, db }),
     close() {
       try {
