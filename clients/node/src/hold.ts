@@ -51,15 +51,13 @@ export class Lease implements Hold {
   private released?: Promise<void>;
   private readonly timer = new Timer(() => this.keepAlive());
 
-  constructor(readonly claim: Claim, { token, asked, queue, isWoken }: Grant) {
+  constructor(readonly claim: Claim, { token, asked, needsCheck }: Grant) {
     const { ttl, atLeast } = claim.settings;
     unreleased++;
     this.token = token;
     this.keepUntil = now() + atLeast;
     this.deadline = claim.validUntil(asked);
-    // In a cluster, a request with QUEUE names a shard channel, which reports no loss. An extension names another one.
-    const pause = queue && claim.slot !== undefined ? Math.min(SHORT_HOLD_MS, ttl / 3) : ttl / 3;
-    this.nextExtension = asked + (isWoken ? Math.min(SHORT_HOLD_MS, pause) : pause);
+    this.nextExtension = asked + (needsCheck ? Math.min(SHORT_HOLD_MS, ttl / 3) : ttl / 3);
     this.timer.set(this.nextExtension);
     claim.alarm.beforeRead = () => this.isHeld();
     claim.farewell = () => this.farewell();

@@ -14,10 +14,8 @@ export interface Grant {
   token: number;
   /** When the successful request was sent. */
   asked: number;
-  /** Whether that request had QUEUE. */
-  queue: boolean;
-  /** Whether a notification has come since then, which may mean a loss. */
-  isWoken: boolean;
+  /** Whether a loss could go unnoticed until the first extension. */
+  needsCheck: boolean;
 }
 
 /** Asks for a lock until the server grants it. A wait that fails leaves nothing on the server. */
@@ -68,7 +66,9 @@ export class Wait {
       try {
         const token = await this.ask(queue);
         claim.alarm.throwIfAborted();
-        if (token && now() < claim.validUntil(asked)) return take({ token, asked, queue, isWoken: this.bell.rung });
+        // A notification may mean a loss. In a cluster, QUEUE names a shard channel, which reports none.
+        const needsCheck = this.bell.rung || (queue && claim.slot !== undefined);
+        if (token && now() < claim.validUntil(asked)) return take({ token, asked, needsCheck });
         // With a cooldown, the expired hold would be in the way of the next request.
         if (token && !claim.settings.cooldown && ++this.lateGrants <= MAX_LATE_GRANTS) continue;
         if (token) throw new LostError(`${claim.label}: the answer took longer than the lease`);
