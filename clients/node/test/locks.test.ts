@@ -78,8 +78,8 @@ suite('locks', {
     const { server } = await scene.simple();
     const program = scene.withLocks({ port: server.port }, `
       import assert from 'node:assert/strict';
-      const holds = await Promise.all([...'abcde'].map((key) => locks.acquire(key, { ttl: 1500, cooldown: ${LONG} })));
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1600);
+      const holds = await Promise.all([...'abcde'].map((key) => locks.acquire(key, { ttl: 5000, cooldown: ${LONG} })));
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5000);
       assert.ok(holds[0].signal.aborted && holds[1].signal.reason && holds[2].signal.error);
       assert.throws(() => holds[3].signal.throwIfAborted(), /expired/);
       await assert.rejects(holds[4].release(), /expired/);
