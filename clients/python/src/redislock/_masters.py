@@ -21,6 +21,10 @@ class Masters:
 
     def __init__(self, connector: Connector) -> None:
         self._connector = connector
+        self._doubted: set[Address] = set()
+        self._mutex = threading.Lock()
+        self._searched_at = -FRESH
+        self._failure: Exception | None = None
 
     def last(self, key: bytes) -> Address | None:
         """Returns the last known master, without a request."""
@@ -28,37 +32,12 @@ class Masters:
 
     def known(self, key: bytes) -> Address | None:
         """Returns the last known master, unless it is in doubt."""
-        return ()
-
-    def find(self, key: bytes) -> Address:
-        """Returns the master, and asks for it if necessary."""
-        return ()
-
-    def doubt(self, address: Address) -> None:
-        """Makes `find` ask again for the keys of this server."""
-
-    def trust(self, address: Address) -> None:
-        """Takes `doubt` back."""
-
-    def parse(self, host: str, port: int, sender: Address) -> Address:
-        """Returns the address at which this client reaches a server that another one has named."""
-        return host, port
-
-
-class _Changing(Masters):
-    def __init__(self, connector: Connector) -> None:
-        super().__init__(connector)
-        self._doubted: set[Address] = set()
-        self._mutex = threading.Lock()
-        self._searched_at = -FRESH
-        self._failure: Exception | None = None
-
-    def known(self, key: bytes) -> Address | None:
         address = self.last(key)
         return None if address in self._doubted else address
 
     def find(self, key: bytes) -> Address:
-        if address := self.known(key):
+        """Returns the master, and asks for it if necessary."""
+        if (address := self.known(key)) is not None:
             return address
         with self._mutex:
             if now() > self._searched_at + FRESH:
@@ -75,16 +54,19 @@ class _Changing(Masters):
         raise self._connector.library.exceptions.ClusterDownError("no master serves the slot of the key")
 
     def doubt(self, address: Address) -> None:
-        self._doubted.add(address)
+        """Makes `find` ask again for the keys of this server."""
+        if address:  # No other server can replace a single one.
+            self._doubted.add(address)
 
     def trust(self, address: Address) -> None:
+        """Takes `doubt` back."""
         self._doubted.discard(address)
 
     def _search(self) -> None:
         raise NotImplementedError
 
 
-class Sentinels(_Changing):
+class Sentinels(Masters):
     """The master that Sentinel names."""
 
     def __init__(self, connector: Connector) -> None:
@@ -111,7 +93,7 @@ class Sentinels(_Changing):
         return type(client)(connection_pool=type(pool)(connection_class=pool.connection_class, **own_settings(pool)))
 
 
-class Cluster(_Changing):
+class Cluster(Masters):
     """The masters of a cluster."""
 
     def __init__(self, connector: Connector) -> None:
@@ -131,6 +113,7 @@ class Cluster(_Changing):
         return b"{%b}" % (tag if 0 < len(tag) <= 200 and b"}" not in tag else _number_in(self._slot(key)))
 
     def parse(self, host: str, port: int, sender: Address) -> Address:
+        """Returns the address at which this client reaches a server that another one has named."""
         address = (host or (sender[0] if sender else ""), port)
         return tuple(self._given.address_remap(address)) if self._given.address_remap else address
 

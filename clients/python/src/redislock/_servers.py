@@ -9,7 +9,7 @@ from typing import Any, Literal
 from ._client import Address, Connector, time_limit
 from ._clock import now
 from ._errors import code, doubts_master
-from ._masters import masters_of
+from ._masters import Cluster, masters_of
 
 CALLER_CONNECTIONS = 8  # for threads that send their own commands
 LOOP_CONNECTIONS = 8  # for the tasks of an event loop, to each master, and as many for urgent calls
@@ -110,7 +110,7 @@ class Servers:
     def _target(self, call: Call, purpose: Purpose) -> Address:
         if self._closed or call.time_left() <= 0:
             raise self.connector.silence()
-        if call.error:
+        if call.error and isinstance(self.masters, Cluster):
             host, _, port = str(call.error).rpartition(" ")[2].rpartition(":")
             return self.masters.parse(host, int(port), call.address)
         try:
