@@ -25,8 +25,12 @@ import redislock
 RECIPES = Path(os.environ.get("RECIPES", ROOT / "docs/RECIPES.md"))
 
 
+def snippet(page: Path, heading: str, number: int = 0) -> str:
+    return str(re.findall(r"```python\n(.*?)```", page.read_text().partition(heading)[2], re.DOTALL)[number])
+
+
 def program(page: Path, heading: str, server: Server, number: int = 0) -> str:
-    text: str = re.findall(r"```python\n(.*?)```", page.read_text().partition(heading)[2], re.DOTALL)[number]
+    text = snippet(page, heading, number)
     assert "localhost:6379" in text
     return text.replace("localhost:6379", f"{HOST}:{server.port}")
 
@@ -52,17 +56,12 @@ def test_readme(server: Server, number: int) -> None:
     assert server.call("GET", "seat:42:guest") == "alice"
 
 
-def recipe(heading: str, **names: Any) -> dict[str, Any]:
-    exec(re.findall(r"```python\n(.*?)```", RECIPES.read_text().partition(heading)[2], re.DOTALL)[0], names)
-    return names
-
-
 def test_recipe_charges_once(server: Server) -> None:
-    charge = Mock(return_value="receipt")
-    pay = recipe("## Charge a customer once", charge=charge)["pay"]
+    names: dict[str, Any] = {"charge": (charge := Mock(return_value="receipt"))}
+    exec(snippet(RECIPES, "## Charge a customer once"), names)
     client = redis.Redis(HOST, server.port, decode_responses=True)
     with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor() as threads:
-        assert list(threads.map(lambda _: pay(client, locks, 7, 100), range(4))) == ["receipt"] * 4
+        assert list(threads.map(lambda _: names["pay"](client, locks, 7, 100), range(4))) == ["receipt"] * 4
     charge.assert_called_once_with(100, idempotency_key="order-7")
 
 
