@@ -4,6 +4,8 @@ import asyncio
 import subprocess
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,13 +16,13 @@ from conftest import LONG, Run
 from servers import Server, eventually, free_port
 from setups import HOST, SLOT, Single
 
-from redislock import AsyncLocks, Lock, Locks, LockTaken
+from redislock import AsyncLocks, Lock, Locks
 
 LIBRARIES = pytest.mark.parametrize("library", [redis, redis.asyncio, valkey, valkey.asyncio])
 
 
-def kind(library: Any, suffix: str = "") -> Any:
-    return getattr(library, library.__name__.partition(".")[0].title() + suffix)
+def kind(library: Any) -> Any:
+    return getattr(library, library.__name__.partition(".")[0].title())
 
 
 def exercise(client: Any, server: Server) -> None:
@@ -52,14 +54,19 @@ def test_valkey_with_several_servers(setup: Single) -> None:
 @pytest.mark.parametrize("setup", ["cluster"], indirect=True)
 def test_odd_keys_and_a_migrating_slot(setup: Single) -> None:
     source, target, client = setup.server, setup.masters[0], redis.RedisCluster(HOST, setup.ports[0])
+    locks = Locks(client, wait=60)
     for key in "", "{}a}", "{a", "a}{b}{c}", "long" * 999:
-        with Locks(client).lock(key), pytest.raises(LockTaken):
-            Locks(client).acquire(key, wait=0.2)  # The server refuses a channel in another slot.
-    with client.lock("a", lock_class=Lock), Locks(client).lock("k"):
+        master = next(each for each in setup.masters if each.port == client.get_node_from_key(key).port)
+        with ThreadPoolExecutor() as threads, locks.lock(key):
+            waiter = threads.submit(locks.acquire, key)  # The server refuses a channel in another slot.
+            eventually("it waits", partial(master.waiters, key))
+        waiter.result().release()
+    with client.lock("a", lock_class=Lock), locks.lock("k", ttl=LONG):
         target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.call("CLUSTER", "MYID"))
         source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.call("CLUSTER", "MYID"))
         source.call("MIGRATE", HOST, target.port, "k", 0, 30_000)
-    eventually("the release follows ASK", lambda: target.client.info("redislock")["redislock_releases"])
+        assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 1
+    eventually("the release follows ASK", lambda: target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0)
 
 
 @LIBRARIES
@@ -101,14 +108,14 @@ def test_own_class_and_credentials(library: Any, server: Server) -> None:
 async def test_closed_connections_and_event_loops(library: Any, server: Server) -> None:
     locks = AsyncLocks(library.Redis(host=HOST, port=server.port, decode_responses=True), wait=0)
 
-    async def work() -> None:
-        async with locks.lock("k") as hold:
+    async def work(key: str) -> None:
+        async with locks.lock(key) as hold:
             server.call("CLIENT", "KILL", "TYPE", "normal")
             await asyncio.sleep(0.05)
             assert await hold.guard("SET", "data", 1) == "OK"
 
-    await work()
-    await asyncio.to_thread(asyncio.run, work())
+    await work("a")
+    await asyncio.to_thread(asyncio.run, work("b"))
     await locks.close()
     eventually("the connections end", lambda: server.client.info()["connected_clients"] == 1)
 

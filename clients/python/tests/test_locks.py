@@ -53,9 +53,14 @@ async def test_loss_cancels_the_block(locks: AsyncMemoryLocks, keys: str) -> Non
         assert [task.cancelling() for task in asyncio.all_tasks()] == [0]
 
 
-async def test_repeated_cancellation_still_releases(locks: Any) -> None:
-    task = asyncio.create_task(locks.lock("k")(asyncio.sleep)(LONG))
-    await asyncio.sleep(0.1)
+async def test_repeated_cancellation_still_releases(locks: AsyncLocks) -> None:
+    @locks.lock("k")
+    async def work() -> None:
+        held.set()
+        await asyncio.sleep(LONG)
+
+    held, task = asyncio.Event(), asyncio.create_task(work())
+    await held.wait()
     while task.cancel():
         await asyncio.sleep(0)
     assert task.cancelled()
@@ -159,12 +164,12 @@ def test_losses_without_messages(setup: Single) -> None:
 def test_wait_ends_with_the_last_error(server: Server) -> None:
     server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")  # Each refusal takes a second.
     with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
-        Locks(server.client).acquire("k", wait=1.5)
+        Locks(server.client).acquire("k", wait=5.5)
 
 
 def test_lost_replies(setup: Single, server: Server) -> None:
     proxy = setup.proxy()
-    locks, proxy.delay_s = Locks(redis.Redis(HOST, proxy.port, socket_timeout=1), ttl=LONG), 2
+    locks, proxy.delay_s = Locks(redis.Redis(HOST, proxy.port), ttl=LONG), 6
     with locks.lock("k") as hold:
         proxy.slow_after = b"GUARD|unanswered"
         with pytest.raises(redis.TimeoutError):
@@ -173,3 +178,4 @@ def test_lost_replies(setup: Single, server: Server) -> None:
         locks.acquire("unanswered", wait=0)
     assert server.call("GET", "count") == "1"
     eventually("both locks are free", lambda: server.call("DBSIZE") == 1)
+    assert Locks(redis.Redis(socket_timeout=1))._connector.timeout == 1
