@@ -6,7 +6,7 @@ import java.util.concurrent.CancellationException;
 import org.jspecify.annotations.Nullable;
 
 /** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
-record Answer(@Nullable Object value, @Nullable Throwable error) {
+record Answer(@Nullable Object value, @Nullable Throwable error, boolean wasSent) {
     static final Answer SILENCE = failure("the server does not answer");
 
     /** A former master can send these errors. */
@@ -15,6 +15,10 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
 
     private static final Set<String> PASSING =
             Set.of("MOVED", "ASK", "LOADING", "TRYAGAIN", "BUSY", "QUARANTINE", "WRONGTYPE");
+
+    Answer(@Nullable Object value, @Nullable Throwable error) {
+        this(value, error, true);
+    }
 
     static Answer failure(String text) {
         return new Answer(null, new LockException(text, null));
@@ -65,7 +69,7 @@ record Answer(@Nullable Object value, @Nullable Throwable error) {
 
     /** With confirmed grants, a demoted master answers UNBLOCKED to commands that it has already applied. */
     boolean mayHaveRun() {
-        return failed() && (!isRefusal() || is("UNBLOCKED"));
+        return wasSent && failed() && (!isRefusal() || is("UNBLOCKED"));
     }
 
     String text() {

@@ -110,6 +110,19 @@ public final class FencedLock implements Lock {
     }
 
     /**
+     * Enters a lock that this thread has entered before. Unlike {@link #lock()}, it requests no new hold after a loss.
+     *
+     * @throws LockLostException if the lock was lost
+     * @throws IllegalMonitorStateException if the thread has not entered the lock
+     */
+    public void lockAgain() {
+        ThreadHolds.Entry entry = entered();
+        if (!entry.hold.lease.prolong(options.atMostMs)) entry.hold.check();
+        if (options.isExclusive()) entry.exclusive++;
+        else entry.shared++;
+    }
+
+    /**
      * Leaves the lock once, and releases it the last time. An interrupt does not end the call, and stays set.
      *
      * @throws LockLostException if the lock was lost

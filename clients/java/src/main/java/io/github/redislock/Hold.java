@@ -122,8 +122,7 @@ public final class Hold implements AutoCloseable {
      */
     public @Nullable Object guard(String command, Object... arguments) {
         String key = lease.claim.keys.get(0);
-        var words =
-                new ArrayList<Object>(List.of("LOCK.GUARD", key, token(), Objects.requireNonNull(command, "command")));
+        var words = new ArrayList<Object>(List.of("LOCK.GUARD", key, 0, Objects.requireNonNull(command, "command")));
         for (Object argument : arguments) {
             if (!(argument instanceof CharSequence || argument instanceof Number || argument instanceof byte[])) {
                 throw new IllegalArgumentException("guard takes strings, numbers and byte arrays, not " + argument);
@@ -132,10 +131,13 @@ public final class Hold implements AutoCloseable {
         }
         for (int tries = 1; ; tries++) {
             check();
+            long token = token();
+            words.set(2, token);
             Answer answer = requests.link.ask(key, words).join();
             if (!answer.failed()) return answer.value();
             String label = lease.claim.label() + ": ";
             if (answer.is("STALE")) {
+                if (lease.hasReplaced(token)) continue;
                 lease.onStale();
                 throw new LockLostException(label + "lost, so " + command + " did not run", answer.error());
             }
@@ -191,6 +193,24 @@ public final class Hold implements AutoCloseable {
      */
     public boolean extend(Duration atMost) {
         return lease.prolong(LockOptions.millis("atMost", atMost, 0));
+    }
+
+    /**
+     * Is like {@link #extend(Duration)}, and also moves the end of {@link LockOptions#withAtLeast}.
+     *
+     * @param atMost the time from now
+     * @param atLeast the server keeps the lock for this time from now, even if the process crashes
+     * @return whether the lock is still held
+     * @throws LockException if the server has refused atLeast, or has not answered
+     */
+    public boolean extend(Duration atMost, Duration atLeast) {
+        long atLeastMs = LockOptions.millis("atLeast", atLeast, 0);
+        if (!extend(atMost)) return false;
+        if (atLeastMs == 0) return true;
+        Answer answer = lease.keepFor(atLeastMs).join();
+        if (answer.failed() && !answer.is("WRONGTYPE")) throw answer.explain(lease.claim.label());
+        if (answer.number() != 1) lease.onStale();
+        return isHeld();
     }
 
     /**

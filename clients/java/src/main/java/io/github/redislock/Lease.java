@@ -36,6 +36,9 @@ final class Lease implements Audience.Listener {
     /** The cap that the lease on the server reaches, so that it needs no further extension. Otherwise 0. */
     private volatile double coveredCap;
 
+    /** Completes when the latest LOCK.CHANGE has its outcome. */
+    private volatile CompletableFuture<@Nullable Void> changed = CompletableFuture.completedFuture(null);
+
     /** The end of a fixed lease. */
     private volatile double cap;
 
@@ -112,11 +115,29 @@ final class Lease implements Audience.Listener {
         return isHeld();
     }
 
+    /** Makes the server keep the lock for this time. The command has no token, because a change can replace that. */
+    CompletableFuture<Answer> keepFor(long ms) {
+        double until = Loop.now() + ms;
+        var done = new CompletableFuture<Answer>();
+        loop.run(() -> claim.send(claim.command("EXTEND", ms), Master.Lane.EXTENSION, answer -> {
+            if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
+            done.complete(answer);
+        }));
+        return done;
+    }
+
     /** Makes an exclusive hold share the lock. Until that has succeeded, the hold stays exclusive, which is safe. */
     CompletableFuture<?> downgrade(LockOptions to) {
         var done = new CompletableFuture<@Nullable Void>();
+        changed = done;
         loop.run(() -> change(to.mode(), done));
         return done;
+    }
+
+    /** Whether the server has refused a token only because of a change. Waits for a change that is under way. */
+    boolean hasReplaced(long refused) {
+        Loop.await(changed, remainingMs());
+        return token != refused;
     }
 
     /**

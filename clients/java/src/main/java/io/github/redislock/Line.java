@@ -127,7 +127,8 @@ final class Line {
         timer.set(Loop.NEVER);
         if (connection != null) disconnect(connection);
         leave(true);
-        for (Call call : calls) loop.run(() -> call.then.accept(reason));
+        var answer = new Answer(null, reason.error(), hasOpened());
+        for (Call call : calls) loop.run(() -> call.then.accept(answer));
         calls.clear();
     }
 

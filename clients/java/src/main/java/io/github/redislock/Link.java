@@ -14,6 +14,7 @@ import java.util.function.DoubleSupplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /** Leads the commands of one Locks to the master that has their keys. */
 final class Link {
@@ -139,7 +140,10 @@ final class Link {
         sender.send(masterAt(address), asking, answer -> {
             hasReached |= !answer.failed() || answer.isRefusal();
             Matcher redirection = answer.isRefusal() ? REDIRECTION.matcher(answer.text()) : null;
-            if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
+            String owner = answer.wasSent() || hops > 0 ? null : ownerOf(slot);
+            if (owner != null && !owner.equals(address)) {
+                follow(slot, owner, 1, false, sender, then); // The other server is dead, and the master may be sound.
+            } else if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
                 if (slot >= 0 && hops > 0 && !asking && !answer.failed()) moved.put(slot, address);
                 then.accept(answer);
             } else if (slot < 0) {
@@ -157,7 +161,7 @@ final class Link {
     /** If the master of the slot has failed, another server knows who has taken over, and redirects the command. */
     private String firstAddress(int slot) {
         if (slot < 0 || isClosed) return "";
-        String owner = moved.containsKey(slot) ? moved.get(slot) : driver.ownerOf(slot);
+        String owner = ownerOf(slot);
         if (owner != null && isSound(owner)) return owner;
         refreshMap();
         List<String> nodes = Stream.concat(driver.nodes().stream(), masters.keySet().stream())
@@ -166,6 +170,11 @@ final class Link {
         List<String> sound = nodes.stream().filter(this::isSound).toList();
         List<String> choice = sound.isEmpty() ? nodes : sound;
         return choice.isEmpty() ? "" : choice.get(ThreadLocalRandom.current().nextInt(choice.size()));
+    }
+
+    private @Nullable String ownerOf(int slot) {
+        if (slot < 0 || isClosed) return null;
+        return moved.containsKey(slot) ? moved.get(slot) : driver.ownerOf(slot);
     }
 
     /** The user's client may never load the map again, and all nodes that it knows can leave the cluster. */

@@ -82,7 +82,7 @@ final class Master implements Line.Events {
         if (asking) line.send(Line.command(List.of("ASKING")), answer -> {});
         line.send(Line.command(words), answer -> {
             // The server may refuse further connections. A command that was never sent can use one that is open.
-            if (!line.hasOpened() && !requests.isEmpty() && requests.get(0).hasOpened()) {
+            if (!answer.wasSent() && !requests.isEmpty() && requests.get(0).hasOpened()) {
                 send(requests.get(0), words, asking, then);
                 return;
             }

@@ -17,7 +17,8 @@ final class Requests {
 
     final Link link;
     private final Gate gate = new Gate();
-    private boolean isClosing;
+    /** Why no further wait starts. */
+    private @Nullable String dismissal;
 
     /** One wait, as its caller sees it. */
     final class Request {
@@ -88,8 +89,8 @@ final class Requests {
         var request = new Request();
         double begun = Loop.now();
         link.loop.run(() -> {
-            if (isClosing) {
-                request.result.completeExceptionally(new LockException(Link.CLOSED, null));
+            if (dismissal != null) {
+                request.result.completeExceptionally(new LockException(dismissal, null));
                 return;
             }
             var claim = new Claim(link, keys, Owner.reserve(keys, options.name, enclosing), options);
@@ -103,7 +104,7 @@ final class Requests {
     void dismiss(String reason) {
         var empty = new CompletableFuture<@Nullable Void>();
         link.loop.run(() -> {
-            isClosing = true;
+            dismissal = reason;
             link.audience.dismiss(reason, () -> empty.complete(null));
         });
         Loop.await(empty, Claim.RELEASE_MS);

@@ -208,6 +208,31 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
+    void aDeadNodeFailsNoRequestForASoundMaster() throws Exception {
+        int bus = Server.freePort();
+        Server master =
+                closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
+        Server dead = closeLater(new Server("cluster-enabled yes", "cluster-port " + Server.freePort()));
+        master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+        dead.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus);
+        String id = dead.redis().clusterMyId();
+        eventually("they have met", () -> master.redis().clusterNodes().contains(id));
+        eventually("the cluster is up", () -> master.redis().clusterInfo().contains("cluster_state:ok"));
+        Locks cluster = closeLater(Locks.connectCluster(master.uri()));
+        dead.signal("KILL");
+        for (int round = 0; round < 5; round++) {
+            master.call("CLIENT", "KILL", "TYPE", "normal");
+            Thread.sleep(300);
+            try {
+                cluster.acquire(List.of("k" + round), LONG.withWait(Duration.ZERO));
+            } catch (LockException e) {
+                // On a busy machine, the request can go out before the package knows that the connection has closed.
+                assertFalse(String.valueOf(e.getMessage()).contains("Unable to connect"), e.getMessage());
+            }
+        }
+    }
+
+    @Test
     void aFrozenSentinelIsSkipped() throws Exception {
         try (var frozen = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
             Server sentinel = closeLater(Server.sentinel(server));

@@ -186,6 +186,16 @@ class FencedLockTest extends Scene {
     }
 
     @Test
+    void aWriteDuringASlowChangeGetsTheNewToken() {
+        lock.lock();
+        read.lock();
+        server.call("CLIENT", "PAUSE", 1500, "WRITE");
+        lock.unlock();
+        assertEquals(1L, read.hold().guard("INCR", "n"));
+        read.unlock();
+    }
+
+    @Test
     void aChangeWhoseReplyIsLostIsRepeated() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         FencedReadWriteLock both = closeLater(Locks.connect(proxy.uri())).readWriteLock("k", SHORT);

@@ -128,9 +128,15 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
 
         @Override
         protected Optional<SimpleLock> doExtend(LockConfiguration next) {
-            boolean isHeld = ClockProvider.now().isBefore(lockConfiguration.getLockAtMostUntil())
-                    && hold.extend(next.getLockAtMostFor());
-            return isHeld ? Optional.of(new JobLock(next, hold)) : Optional.empty();
+            boolean isValid = ClockProvider.now().isBefore(lockConfiguration.getLockAtMostUntil());
+            try {
+                if (isValid && hold.extend(next.getLockAtMostFor(), next.getLockAtLeastFor()))
+                    return Optional.of(new JobLock(next, hold));
+            } catch (LockException e) {
+                throw failure(e);
+            }
+            doUnlock(); // ShedLock never unlocks a lock that it could not extend.
+            return Optional.empty();
         }
     }
 }

@@ -120,9 +120,9 @@ public final class FencedLockRegistry
     private <E extends Exception> boolean enter(String key, Duration ttl, Attempt<E> attempt) throws E {
         FencedLock lock = locks.lock(key, options(ttl));
         try {
-            Hold hold = holdOf(lock);
-            if (hold != null) {
-                enterAgain(lock, hold);
+            if (holdOf(lock) != null) {
+                // The leader election enters again and leaves at once. With a new hold, it would lead without a lock.
+                lock.lockAgain();
             } else if (attempt.enter(lock)) {
                 Hold granted = lock.hold();
                 holds.merge(key, granted, (old, next) -> next.isHeld() ? next : old);
@@ -134,16 +134,6 @@ public final class FencedLockRegistry
         } catch (LockException e) {
             throw new CannotAcquireLockException(e.getMessage(), e);
         }
-    }
-
-    /**
-     * The leader election enters its lock again, and leaves it at once. If that got a new hold after a loss, it would
-     * release the new hold, and go on leading without a lock.
-     */
-    private static void enterAgain(FencedLock lock, Hold hold) {
-        hold.check();
-        if (lock.tryLock() && !hold.equals(lock.hold())) lock.unlock();
-        hold.check();
     }
 
     private void leave(String key) {

@@ -125,6 +125,25 @@ class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTe
     }
 
     @Test
+    void lockAtLeastForOfAnExtensionIsOnTheServerAtOnce() {
+        SimpleLock first = lock(provider, ofHours(100), ZERO);
+        assertThrows(LockException.class, () -> first.extend(ofHours(100), ofHours(100)));
+        SimpleLock second = first.extend(ofHours(100), ofHours(1)).orElseThrow();
+        assertTrue(restMs() > 3_000_000);
+        second.unlock();
+    }
+
+    @Test
+    void aLockThatCannotBeExtendedIsReleased() throws InterruptedException {
+        SimpleLock lock = lock(provider, ofHours(1), ZERO)
+                .extend(Duration.ofMillis(1), ZERO)
+                .orElseThrow();
+        Thread.sleep(5);
+        assertTrue(lock.extend(ofHours(1), ZERO).isEmpty());
+        eventually("the lock is free", () -> restMs() == 0);
+    }
+
+    @Test
     void aRefusalIsAnErrorAndNoSkippedJob() {
         assertThrows(LockException.class, () -> lock(provider, ofHours(100), ofHours(100)));
         assertEquals(0, restMs());

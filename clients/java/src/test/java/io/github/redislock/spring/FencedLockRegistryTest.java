@@ -172,6 +172,14 @@ class FencedLockRegistryTest {
     }
 
     @Test
+    void aThreadThatLosesItsLockWhileItEntersAgainRequestsNoNewOne() {
+        lock.lock(Duration.ofSeconds(5));
+        server.call("ACL", "SETUSER", "default", "-lock.extend");
+        assertThrows(CannotAcquireLockException.class, lock::tryLock);
+        assertEquals(1, server.calls("lock.acquire"));
+    }
+
+    @Test
     void theOldRegistryAndOursExcludeEachOther() throws InterruptedException {
         var factory = new LettuceConnectionFactory("127.0.0.1", server.port);
         factory.start();
