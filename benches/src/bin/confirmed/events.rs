@@ -217,7 +217,12 @@ fn await_sentinel(group: &Group) -> Result<()> {
 fn planned_failover(group: &mut Group) -> Result<()> {
     await_sentinel(group)?;
     group.call(0, "CLIENT PAUSE 5000 WRITE")?;
-    sentinel_failover(group)
+    wait("SENTINEL FAILOVER", || group.call(3, "SENTINEL FAILOVER locks").is_ok())?;
+    wait("Sentinel names a new master", || group.master().is_ok_and(|master| master != 0))?;
+    std::thread::sleep(Duration::from_secs(1));
+    group.call(0, &format!("REPLICAOF 127.0.0.1 {}", group.ports[group.master()?]))?;
+    group.call(0, "CLIENT UNPAUSE")?;
+    await_successor(group)
 }
 
 fn sentinel_failover(group: &mut Group) -> Result<()> {
