@@ -72,6 +72,38 @@ def test_end_frees_all_but_at_least(run: Run, server: Server, start: str, end: s
     assert server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
 
 
+@pytest.mark.parametrize("end", [f"redislock.handle_signals(); {TERMINATE}", ""], ids=["signal", "exit"])
+def test_no_thread_gets_a_lock_while_the_process_ends(run: Run, server: Server, end: str) -> None:
+    process = run(f"""
+        def connect(self, connect=redis.Connection.connect):
+            if threading.current_thread().name != "redislock":  # The connection for the last commands opens.
+                is_ending.set()
+                time.sleep(0.2)
+            connect(self)
+        redis.Connection.connect, is_ending = connect, threading.Event()
+        threading.Thread(target=lambda: (is_ending.wait(), locks.acquire("late")), daemon=True).start()
+        locks.acquire("k")
+        {end}
+        """)
+    assert process.wait() == (-signal.SIGTERM if end else 0)
+    assert not server.call("EXISTS", "late")
+
+
+def test_interrupt_in_a_greenlet_of_the_package(run: Run) -> None:
+    process = run(f"""
+        {GEVENT}
+        connect, signals = redis.Connection.connect, [signal.SIGINT]
+        redis.Connection.connect = lambda self: (signals and signal.raise_signal(signals.pop()), connect(self))
+        try:
+            locks.acquire("k")
+        except KeyboardInterrupt:
+            print("interrupted")
+        print(locks.acquire("other").guard("INCR", "count"))
+        """)
+    for line in "interrupted", "1":
+        process.read(line)
+
+
 @pytest.mark.parametrize("start", ["", GEVENT], ids=["", "gevent"])
 def test_frozen_server_does_not_keep_the_process(run: Run, server: Server, start: str) -> None:
     # The sleeps are short, because Python is late for a signal that arrives in the instant before a sleep.

@@ -1,6 +1,7 @@
 """Frees locks and positions in queues when the process ends, but not while a thread can still work."""
 
 import atexit
+import math
 import os
 import signal
 import threading
@@ -19,6 +20,7 @@ from ._options import milliseconds
 
 MASTER_TIME = 0.4  # to connect to a master, and again for its replies
 SIGNAL_TIME = 1.0  # for all masters
+EXIT_TIME = 2.0  # for the last commands, and then for the end of the interpreter
 ENDS = "the process ends"
 
 _links: weakref.WeakSet[Link] = weakref.WeakSet()
@@ -93,7 +95,7 @@ def _uninstall() -> None:
 
 @cache
 def hook() -> None:
-    atexit.register(_farewell)
+    atexit.register(_at_exit)
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(after_in_child=_after_fork)
 
@@ -117,7 +119,7 @@ def _on_signal(number: int, _: object) -> None:
 
     signal.signal(number, signal.SIG_DFL)
     for link in list(_links):
-        link.halted = True
+        link.halt(math.inf)
     # The interrupted code may run an event loop, or hold a mutex that `end` needs. So `end` gets a real thread.
     try:
         unpatched("_thread", "start_new_thread")(end, ())
@@ -126,6 +128,13 @@ def _on_signal(number: int, _: object) -> None:
     with suppress(Exception):  # Another library may have replaced `sleep` with one that its event loop cannot call.
         unpatched("time", "sleep")(SIGNAL_TIME)
         signal.raise_signal(number)
+
+
+def _at_exit() -> None:
+    """Later exit handlers may take locks, or wait for a thread that does. So the halt spares this thread, and ends."""
+    for link in list(_links):
+        link.halt(EXIT_TIME, but_thread=threading.get_ident())
+    _farewell()
 
 
 def _farewell() -> None:

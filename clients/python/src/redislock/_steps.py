@@ -75,6 +75,8 @@ def acquire(claim: Claim) -> Steps[None]:
     end = wait_until + (LAST_REPLY_WAIT if settings.wait else REPLY_TIMEOUT)
     claim.start()
     _exit.watch(claim)
+    while link.halted or now() < claim.halted_until:
+        yield POLL
     first = True
     while not claim.accepted:
         if link.closing:
