@@ -196,18 +196,20 @@ public final class Hold implements AutoCloseable {
     }
 
     /**
-     * Is like {@link #extend(Duration)}, and also moves the end of {@link LockOptions#withAtLeast}.
+     * Is like {@link #extend(Duration)}, and also moves the end of {@link LockOptions#withAtLeast}. That waits for the
+     * server, also through a failover, unless the lock is lost first.
      *
      * @param atMost the time from now
      * @param atLeast the server keeps the lock for this time from now, even if the process crashes
      * @return whether the lock is still held
-     * @throws LockException if the server has refused atLeast, or has not answered
+     * @throws LockException if the server refuses atLeast
      */
     public boolean extend(Duration atMost, Duration atLeast) {
         long atLeastMs = LockOptions.millis("atLeast", atLeast, 0);
         if (!extend(atMost)) return false;
         if (atLeastMs == 0) return true;
         Answer answer = lease.keepFor(atLeastMs).join();
+        if (!isHeld()) return false;
         if (answer.failed() && !answer.is("WRONGTYPE")) throw answer.explain(lease.claim.label());
         if (answer.number() != 1) lease.onStale();
         return isHeld();

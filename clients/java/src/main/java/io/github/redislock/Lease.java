@@ -115,14 +115,11 @@ final class Lease implements Audience.Listener {
         return isHeld();
     }
 
-    /** Makes the server keep the lock for this time. The command has no token, because a change can replace that. */
+    /** Makes the server keep the lock for this time. Outlasts passing failures, for as long as the lock is held. */
     CompletableFuture<Answer> keepFor(long ms) {
         double until = Loop.now() + ms;
         var done = new CompletableFuture<Answer>();
-        loop.run(() -> claim.send(claim.command("EXTEND", ms), Master.Lane.EXTENSION, answer -> {
-            if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
-            done.complete(answer);
-        }));
+        loop.run(() -> keep(until, done));
         return done;
     }
 
@@ -285,6 +282,20 @@ final class Lease implements Audience.Listener {
         });
     }
 
+    /** The command has no token, because a change can replace that. */
+    private void keep(double until, CompletableFuture<Answer> done) {
+        long rest = (long) Math.max(1, Math.ceil(until - Loop.now()));
+        claim.send(claim.command("EXTEND", rest), Master.Lane.EXTENSION, answer -> {
+            if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
+            if (!passes(answer) || !isHeld()) done.complete(answer);
+            else loop.new Timer(() -> keep(until, done)).set(Loop.now() + Claim.POLL_MS);
+        });
+    }
+
+    private boolean passes(Answer answer) {
+        return answer.failed() && !answer.is("WRONGTYPE") && claim.link.isTemporary(answer);
+    }
+
     /** While the outcome is unknown, the old token may be dead, so a refusal of that token is no loss. */
     private void change(List<?> mode, CompletableFuture<@Nullable Void> done) {
         if (!isHeld()) {
@@ -295,7 +306,7 @@ final class Lease implements Audience.Listener {
         List<Object> words = claim.command("CHANGE", token);
         Collections.addAll(words, mode.toArray());
         claim.send(words, Master.Lane.EXTENSION, answer -> {
-            if (answer.failed() && !answer.is("WRONGTYPE") && claim.link.isTemporary(answer)) {
+            if (passes(answer)) {
                 loop.new Timer(() -> change(mode, done)).set(Loop.now() + Claim.POLL_MS);
                 return;
             }

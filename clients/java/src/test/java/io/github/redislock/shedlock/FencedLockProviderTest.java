@@ -134,6 +134,20 @@ class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTe
     }
 
     @Test
+    void anExtensionOutlastsAPassingRefusal() {
+        try (var server = new Server();
+                Locks locks = Locks.connect(server.uri())) {
+            SimpleLock lock = lock(new FencedLockProvider(locks), ofHours(100), ZERO);
+            server.redis().configSet("min-replicas-to-write", "1");
+            var extended = CompletableFuture.supplyAsync(() -> lock.extend(ofHours(100), ofHours(1)));
+            eventually("it is refused", () -> server.redis().info("errorstats").contains("NOREPLICAS"));
+            server.redis().configSet("min-replicas-to-write", "0");
+            assertTrue(extended.join().isPresent());
+            assertTrue((Long) server.holder(key, "ttl-ms") > 3_000_000);
+        }
+    }
+
+    @Test
     void aLockThatCannotBeExtendedIsReleased() throws InterruptedException {
         SimpleLock lock = lock(provider, ofHours(1), ZERO)
                 .extend(Duration.ofMillis(1), ZERO)
