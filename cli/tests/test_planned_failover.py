@@ -1,10 +1,11 @@
 """The planned failover of docs/FAILOVER.md, as typed."""
 
 import re
+import socket
 
 import pytest
 import redis
-from servers import ROOT, eventually
+from servers import PATIENCE_S, ROOT, eventually
 from setups import succeeds
 from site_under_test import Site
 
@@ -25,7 +26,9 @@ def test_no_release_is_lost(site: Site) -> None:
 
     section = (ROOT / "docs/FAILOVER.md").read_text().partition("## Planned failover")[2]
     commands = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].replace("mymaster", "main")
-    site.shell(commands.replace("-h redis-1 -p 26379", f"-p {sentinel.port}").replace("-h redis-1", f"-p {old.port}"))
+    with socket.create_connection(("127.0.0.1", old.port), PATIENCE_S) as idle:
+        site.shell(commands.replace("-h redis-1 -p 26379", f"-p {sentinel.port}"))
+        assert idle.recv(1) == b"", "an idle client must ask the sentinels again"
 
     with pytest.raises(redis.ReadOnlyError):
         old.call("LOCK.RELEASE", "k", "alice")

@@ -221,7 +221,9 @@ fn planned_failover(group: &mut Group) -> Result<()> {
     wait("Sentinel names a new master", || group.master().is_ok_and(|master| master != 0))?;
     std::thread::sleep(Duration::from_secs(1));
     group.call(0, &format!("REPLICAOF 127.0.0.1 {}", group.ports[group.master()?]))?;
-    group.call(0, "CLIENT UNPAUSE")?;
+    for command in ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub", "CLIENT UNPAUSE"] {
+        group.call(0, command)?;
+    }
     await_successor(group)
 }
 
