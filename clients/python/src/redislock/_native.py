@@ -1,6 +1,5 @@
 """Threads that get along with signals, and with gevent."""
 
-import importlib
 import signal
 import sys
 import threading
@@ -12,7 +11,7 @@ from typing import Any
 def unpatched(module: str, name: str) -> Any:
     """Returns a function of the standard library as it was before gevent replaced it."""
     monkey = sys.modules.get("gevent.monkey")
-    return monkey.get_original(module, name) if monkey else getattr(importlib.import_module(module), name)
+    return monkey.get_original(module, name) if monkey else getattr(sys.modules[module], name)
 
 
 def start_thread(job: Callable[[], None]) -> None:

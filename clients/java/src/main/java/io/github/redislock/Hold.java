@@ -141,7 +141,7 @@ public final class Hold implements AutoCloseable {
                 lease.onStale();
                 throw new LockLostException(label + "lost, so " + command + " did not run", answer.error());
             }
-            if (tries == MAX_TRIES || !(answer.is("TRYAGAIN") || answer.is("CLUSTERDOWN"))) {
+            if (tries >= MAX_TRIES || !(answer.is("TRYAGAIN") || answer.is("CLUSTERDOWN"))) {
                 String outcome = answer.mayHaveRun() ? " got no reply, and may have run: " : " has failed: ";
                 throw new LockException(label + command + outcome + answer.text(), answer.error());
             }
