@@ -21,7 +21,13 @@ impl Process {
             // A socket can be bound only to an address of this machine.
             UdpSocket::bind((host.as_str(), 0)).ok()?;
         }
-        let bytes = std::fs::read(format!("/proc/{}/cmdline", info.get::<u32>("process_id")?));
+        let folder = format!("/proc/{}", info.get::<u32>("process_id")?);
+        // After a chroot, the server's paths name other files. Only its own user or root sees that.
+        let identity = |path: &str| std::fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        if identity(&format!("{folder}/root")).is_some_and(|root| Some(root) != identity("/")) {
+            return None;
+        }
+        let bytes = std::fs::read(format!("{folder}/cmdline"));
         let now = info.get::<i64>("server_time_usec")? / 1_000_000;
         let process = Self {
             arguments: String::from_utf8_lossy(&bytes.ok()?).into_owned(),
