@@ -48,6 +48,11 @@ class Claim:
     def label(self) -> str:
         return ", ".join(repr(key.decode(errors="replace")) for key in self.keys)
 
+    @property
+    def halted(self) -> bool:
+        """Whether the request must wait, because the process ends."""
+        return self.link.halted or now() < self.halted_until
+
     def start(self) -> None:
         self.link.claims.add(self)
         self.link.notices.join(self)

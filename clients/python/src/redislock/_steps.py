@@ -75,7 +75,7 @@ def acquire(claim: Claim) -> Steps[None]:
     end = wait_until + (LAST_REPLY_WAIT if settings.wait else REPLY_TIMEOUT)
     claim.start()
     _exit.watch(claim)
-    while link.halted or now() < claim.halted_until:
+    while claim.halted:
         yield POLL
     first = True
     while not claim.accepted:
@@ -88,7 +88,7 @@ def acquire(claim: Claim) -> Steps[None]:
         first, due = False, min(now() + pause, wait_until)
         while pause and not claim.woken and now() < due:
             yield due - now()
-        while link.halted or now() < claim.halted_until:
+        while claim.halted:
             if claim.accepted:
                 claim.lose(_exit.ENDS)  # The exit may have released it.
             yield POLL
