@@ -11,7 +11,7 @@ import (
 // settle is the shortest time between two replacements of connections. Many requests report the same trouble.
 const settle = 500 * time.Millisecond
 
-// links has a link to each master on which a request waits, or has held a lock for more than a moment.
+// links has one link for each master in use. Each waiter needs a link, and so does each hold that is not brief.
 type links struct {
 	redis   redis.UniversalClient
 	notices *notices

@@ -54,7 +54,7 @@ pub(crate) async fn sleep_until(end: BootTime) {
     }
 }
 
-/// Returns a time in the unit of the server.
+/// Converts a duration to milliseconds, the unit of the lock commands.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2)
 }
