@@ -188,13 +188,9 @@ class ConnectionsTest extends Scene {
     @Test
     void aClusterCanReplaceAllItsNodes() throws Exception {
         int bus = Server.freePort();
-        Server old =
-                closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
-        Server next = closeLater(new Server("cluster-enabled yes", "cluster-port " + Server.freePort()));
-        old.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
-        eventually("the cluster is up", () -> old.redis().clusterInfo().contains("cluster_state:ok"));
+        Server old = masterOfAllSlots(bus);
         Locks cluster = closeLater(Locks.connectCluster(old.uri()));
-        next.call("CLUSTER", "MEET", "127.0.0.1", old.port, bus);
+        Server next = nodeThatMeets(old, bus);
         eventually(
                 "the new node knows the slots",
                 () -> !next.redis().clusterSlots().isEmpty());
@@ -210,14 +206,10 @@ class ConnectionsTest extends Scene {
     @Test
     void aDeadNodeFailsNoRequestForASoundMaster() throws Exception {
         int bus = Server.freePort();
-        Server master =
-                closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
-        Server dead = closeLater(new Server("cluster-enabled yes", "cluster-port " + Server.freePort()));
-        master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
-        dead.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus);
+        Server master = masterOfAllSlots(bus);
+        Server dead = nodeThatMeets(master, bus);
         String id = dead.redis().clusterMyId();
         eventually("they have met", () -> master.redis().clusterNodes().contains(id));
-        eventually("the cluster is up", () -> master.redis().clusterInfo().contains("cluster_state:ok"));
         Locks cluster = closeLater(Locks.connectCluster(master.uri()));
         dead.signal("KILL");
         for (int round = 0; round < 5; round++) {
@@ -262,5 +254,19 @@ class ConnectionsTest extends Scene {
         eventually(
                 "the connections end", () -> server.redis().clientList().lines().count() == 1);
         assertEquals(0L, server.info("k", "waiters"));
+    }
+
+    private Server masterOfAllSlots(int bus) {
+        Server master =
+                closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
+        master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+        eventually("the cluster is up", () -> master.redis().clusterInfo().contains("cluster_state:ok"));
+        return master;
+    }
+
+    private Server nodeThatMeets(Server master, int bus) throws Exception {
+        Server node = closeLater(new Server("cluster-enabled yes", "cluster-port " + Server.freePort()));
+        node.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus);
+        return node;
     }
 }
