@@ -129,7 +129,11 @@ class ConnectionsTest extends Scene {
         Hold hold = own.acquire("k", LONG);
         var waiter = new Task<>(() -> failureOf(own, "k"));
         server.expectWaiters("k", 1);
-        eventually("the subscription works", () -> server.calls("lock.extend") > 0 || server.calls("lock.acquire") > 2);
+        String owner = (String) server.holder("k", "owner");
+        eventually("the subscription works", () -> {
+            for (String channel : server.redis().pubsubChannels("*:grants:*")) server.call("PUBLISH", channel, owner);
+            return server.calls("lock.extend") > 0;
+        });
         client.shutdown();
         assertTrue(waiter.get(30_000, MILLISECONDS).startsWith("lock k: "));
         assertTrue(hold.lost().get(30_000, MILLISECONDS).getMessage().contains("the Redis client is closed"));
