@@ -26,7 +26,7 @@ replica:
   replicaCount: 3 # with Sentinel, this number includes the master
   initContainers:
     - name: redis-lock
-      image: registry.example/redis-lock:0.3.0 # the Debian variant, in your registry
+      image: registry.example/redis-lock:0.4.0 # the Debian variant, in your registry
       command: [install, -m, "755", /usr/local/lib/redis-lock/libredis_lock.so, /usr/local/bin/redis-lock, /redis-lock/]
       securityContext:
         runAsUser: 1001

@@ -45,7 +45,7 @@ readinessProbe:
 
 extraInitContainers:
   - name: redis-lock
-    image: registry.example/redis-lock:0.3.0 # the Debian variant, in your registry
+    image: registry.example/redis-lock:0.4.0 # the Debian variant, in your registry
     command: [install, -m, "755", /usr/local/lib/redis-lock/libredis_lock.so, /usr/local/bin/redis-lock, /redis-lock/]
     securityContext:
       runAsUser: 1000
