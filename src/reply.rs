@@ -1,6 +1,7 @@
 //! Converts the engine's replies into replies to clients.
 
 use crate::error::Error;
+use crate::inherited;
 use crate::server::Reply;
 use redis_lock_core::Reply as EngineReply;
 
@@ -19,7 +20,10 @@ pub fn to_client(reply: &EngineReply) -> Reply {
 
 impl From<Error> for Reply {
     fn from(error: Error) -> Self {
-        Self::Error(error.to_string())
+        Self::Error(match &error {
+            Error::Refused(refusal) => inherited::explain(refusal),
+            _ => error.to_string(),
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 35] = [
+const FIELDS: [&str; 36] = [
     "locks",
     "waiters",
     "queued",
@@ -39,6 +39,7 @@ const FIELDS: [&str; 35] = [
     "mode_changes",
     "group",
     "doubt_reason",
+    "server_tested",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

@@ -155,3 +155,17 @@ fn without_the_setting_a_server_keeps_no_file() {
     shut_down(&mut server);
     assert!(!path(&server).exists());
 }
+
+#[test]
+fn the_file_stays_in_the_directory_of_the_start() {
+    let trio = Trio::with(&["enable-protected-configs yes"]);
+    let other = trio.servers[0].directory().join("other");
+    fs::create_dir(&other).expect("our own folder");
+    let mut master = trio.client(0);
+    master.say(&format!("CONFIG SET dir {}", other.display()));
+    confirmed(&mut master, "LOCK.ACQUIRE k alice 200000");
+    assert!(written_gap_ms(&trio.servers[0]) >= 200_000);
+    switch(&mut master, "no");
+    assert!(!path(&trio.servers[0]).exists());
+    assert!(!other.join("redislock.complete").exists());
+}

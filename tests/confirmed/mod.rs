@@ -1,6 +1,7 @@
 //! Tests `redislock.confirm-grants`: a client hears of a grant only after a replica has it, and a
 //! master grants locks as soon as it has heard from two servers that have forgotten nothing.
 
+mod breaks;
 mod change;
 mod channel;
 mod denials;
@@ -9,6 +10,7 @@ mod doubt;
 mod file;
 mod filter;
 mod group;
+mod inherited;
 mod members;
 mod merge;
 mod newest;
@@ -22,6 +24,7 @@ mod replies;
 mod slots;
 mod switch;
 mod threads;
+mod untested;
 
 use crate::support::server::free_port;
 use crate::support::{Client, Config, Group, Server, Stream, catch_up, eventually, until};

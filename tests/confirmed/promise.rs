@@ -45,6 +45,14 @@ fn a_master_needs_two_replicas_and_a_replica_must_have_none() {
 }
 
 #[test]
+fn a_writable_replica_says_so() {
+    let mut master = Node::with(&[]);
+    let mut replica = Node::with(&["replica-read-only no"]);
+    replica.follow(&mut master);
+    assert_says(&replica.server, "replica-read-only is no");
+}
+
+#[test]
 fn a_replica_says_so_while_it_cannot_reach_the_port_of_its_master() {
     let mut master = Node::with(&[]);
     let mut replica = Node::with(&[]);

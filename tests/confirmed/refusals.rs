@@ -1,7 +1,7 @@
 //! What a refusal says is true, and each request gets its reply.
 
-use super::{Trio, end_doubt, granted};
-use crate::support::{Server, Transcript, Version, Waiter, cluster, eventually};
+use super::{Trio, end_doubt, granted, number};
+use crate::support::{Client, Server, Transcript, Version, Waiter, cluster, eventually, until};
 
 /// Returns a master that withholds replies but has no replica, and on which `alice` holds `k`.
 fn alone() -> Transcript {
@@ -127,4 +127,22 @@ fn a_pipeline_of_waits_in_a_cluster_keeps_the_cooldowns_of_other_slots() {
     }
     (0..=4 * LOCKS).for_each(|_| drop(alice.reply()));
     assert!((0..LOCKS).all(|number| client.acquire(&format!("k{number}"), "bob", 1_000).is_none()));
+}
+
+/// The request deletes the expired key of a `SET NX` lock, and the index then blocks its client.
+#[test]
+fn a_request_that_a_search_index_has_blocked_can_be_repeated() {
+    let trio = Trio::with(&crate::guard::neighbour::beside());
+    if !trio.servers[0].version().lets_modules_block_writers() {
+        return;
+    }
+    let mut master = trio.client(0);
+    master.say("DEBUG SET-ACTIVE-EXPIRE 0");
+    master.say("SET k old PX 1");
+    let micros = |master: &mut Client| number(master, "server_time_usec");
+    let expired_at = micros(&mut master) + 3_000;
+    until("the key has expired", || micros(&mut master) > expired_at);
+    let error = master.error_of("LOCK.ACQUIRE k alice 600000");
+    assert!(error.starts_with("TRYAGAIN "), "{error}");
+    granted(&mut master, "k", "bob");
 }

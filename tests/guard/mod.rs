@@ -8,7 +8,7 @@ mod access;
 mod blocked;
 mod calls;
 mod cluster;
-mod neighbour;
+pub mod neighbour;
 mod refusals;
 mod scan;
 
