@@ -5,19 +5,32 @@ use crate::server::api::{Level, log};
 use crate::server::global::Global;
 use redis_lock_core::{Cause, Refusal};
 
-/// Whether the setting is on only because `redislock.complete` has named a group.
-static IS_INHERITED: Global<bool> = Global::new(false);
+/// Where the value of the setting comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// The server is a member of a group, and has not found the line yet.
+    Undecided,
+    /// redis.conf, its default, or CONFIG SET.
+    Operator,
+    /// The line is missing, and the setting is on because `redislock.complete` has named a group.
+    Group,
+}
+
+static ORIGIN: Global<Origin> = Global::new(Origin::Operator);
 
 const CURE: &str = "redislock.confirm-grants is on, because this server has been in a group. If it \
                     now runs alone, set it to no";
 
-/// Switches between an inherited setting, and one that an operator has chosen.
-pub fn set(is_inherited: bool) {
-    IS_INHERITED.with(|value| *value = is_inherited);
+pub fn origin() -> Origin {
+    ORIGIN.with(|origin| *origin)
+}
+
+pub fn set_origin(new: Origin) {
+    ORIGIN.with(|origin| *origin = new);
 }
 
 fn is_inherited() -> bool {
-    IS_INHERITED.with(|value| *value)
+    origin() == Origin::Group
 }
 
 /// Logs whether a server that was a member of a group before its start still is one.

@@ -77,9 +77,16 @@ fn a_server_that_runs_alone_names_the_cure() {
     });
     assert!(error.ends_with("retry in 1000 ms"), "{error}");
 
-    switch(&mut client, "yes");
-    let error = client.error_of("LOCK.ACQUIRE k alice 1000");
-    assert!(error.starts_with("QUARANTINE this server may not know"), "{error}");
     switch(&mut client, "no");
     client.acquired("free", "alice", 1_000);
+}
+
+#[test]
+fn an_explicit_yes_needs_no_cure() {
+    let mut trio = Trio::start();
+    trio.servers.iter_mut().rev().for_each(shut_down);
+    trio.servers[0].start_again();
+    assert!(trio.servers[0].log().contains("is yes, so this server stays in its group"));
+    let error = trio.client(0).error_of("LOCK.ACQUIRE k alice 1000");
+    assert!(!error.contains(CURE), "{error}");
 }
