@@ -1,13 +1,14 @@
 //! Each version understands the `redislock.complete` that a release has left behind.
 //!
-//! `3/confirmed` has the files of a master and a replica with confirmed grants after a clean
-//! shutdown, and the file of a running server, which stays after a crash.
+//! `3/confirmed` and `4/confirmed` have the files of a master and a replica with confirmed grants
+//! after a clean shutdown, and the file of a running server, which stays after a crash.
 
 use super::group::DAY_MS;
+use super::installed::gap_left_ms;
 use super::kinds::describe;
-use super::stored::open;
+use super::stored::{copy, open};
 use super::{COMPLETE, CONFIRM};
-use crate::support::{Group, Release, Server, catch_up, eventually};
+use crate::support::{Group, Release, Server, catch_up, eventually, until};
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -23,9 +24,9 @@ fn start(release: Release, folder: &str, names: &[&str]) -> Server {
 
 /// Starts the group that was shut down cleanly, and waits until it grants locks. Returns the locks
 /// that all three servers then have.
-fn locks_of_stopped_group(names: &[&str]) -> String {
+fn locks_of_stopped_group(release: Release, names: &[&str]) -> String {
     let folders = ["confirmed/master", "confirmed/replica", "confirmed/replica"];
-    let servers = folders.map(|folder| start(Release::THIRD, folder, names));
+    let servers = folders.map(|folder| start(release, folder, names));
     for server in &servers {
         assert_eq!(server.client().info("redislock_gap_left_ms"), "0");
     }
@@ -44,8 +45,8 @@ fn locks_of_stopped_group(names: &[&str]) -> String {
 
 /// Returns the locks at the shutdown. A note does not store the TTL of its key, so a merge removes
 /// the TTL.
-fn stored_locks() -> String {
-    Release::THIRD.read_text("confirmed/locks.txt").replace(", with a TTL until 4102444800", "")
+fn locks_without_ttls(release: Release) -> String {
+    release.read_text("confirmed/locks.txt").replace(", with a TTL until 4102444800", "")
 }
 
 /// Returns the lock, the owner and the token of each hold in a text of [`describe`].
@@ -64,13 +65,19 @@ fn holds(locks: &str) -> BTreeSet<(&str, Vec<&str>)> {
 
 #[test]
 fn a_stopped_group_of_release_3_grants_at_once_and_has_all_locks() {
-    assert_eq!(locks_of_stopped_group(&["dump.rdb", COMPLETE]), stored_locks());
+    assert_eq!(
+        locks_of_stopped_group(Release::THIRD, &["dump.rdb", COMPLETE]),
+        locks_without_ttls(Release::THIRD)
+    );
 }
 
 /// These notes have no stamp, so they are merged, and their holds cool down.
 #[test]
 fn without_other_files_the_notes_of_release_3_keep_all_keys_locked() {
-    assert_eq!(holds(&locks_of_stopped_group(&[COMPLETE])), holds(&stored_locks()));
+    assert_eq!(
+        holds(&locks_of_stopped_group(Release::THIRD, &[COMPLETE])),
+        holds(&locks_without_ttls(Release::THIRD))
+    );
 }
 
 #[test]
@@ -80,6 +87,60 @@ fn a_crashed_server_of_release_3_fits_every_group_and_has_the_longest_gap() {
     assert_eq!(client.info("redislock_group"), "any");
     let gap_ms: u64 = client.info("redislock_gap_left_ms").parse().expect("a number");
     assert!((DAY_MS - 60_000..=DAY_MS + 2_000).contains(&gap_ms), "{gap_ms}");
+}
+
+#[test]
+fn a_stopped_group_of_release_4_grants_at_once_and_has_all_locks() {
+    let locks = locks_of_stopped_group(Release::FOURTH, &["dump.rdb", COMPLETE]);
+    assert_eq!(locks, Release::FOURTH.read_text("confirmed/locks.txt"));
+}
+
+/// These notes have a stamp, so they replace the empty copy, and their holds stay live.
+#[test]
+fn without_other_files_the_notes_of_release_4_keep_all_holders() {
+    let locks = locks_of_stopped_group(Release::FOURTH, &[COMPLETE]);
+    assert_eq!(locks, locks_without_ttls(Release::FOURTH));
+}
+
+#[test]
+fn each_file_of_release_4_names_its_group_and_keeps_the_setting_on() {
+    let group = Release::FOURTH.read_text("confirmed/group.txt");
+    for folder in ["confirmed/master", "confirmed/replica", "confirmed/running"] {
+        let server = open(&[], |directory| copy(&Release::FOURTH.path(folder), directory));
+        assert_eq!(server.client().info("redislock_group"), group.trim(), "{folder}");
+    }
+}
+
+/// The gap comes from the file, and not from the maximum ttl of this start.
+#[test]
+fn a_crashed_server_of_release_4_has_a_gap_as_long_as_its_leases() {
+    let running = Release::FOURTH.path("confirmed/running");
+    let settings = [CONFIRM, "redislock.max-ttl-ms 60000"];
+    let gap_ms = gap_left_ms(&open(&settings, |directory| copy(&running, directory)));
+    assert!((DAY_MS - 60_000..=2 * DAY_MS).contains(&gap_ms), "{gap_ms}");
+}
+
+/// Waits until INFO gives this reason for the doubt of a master.
+fn await_reason(master: &Server, reason: &str) {
+    let mut client = master.client();
+    until(reason, || client.info("redislock_doubt_reason") == reason);
+}
+
+#[test]
+fn the_reasons_for_a_doubt_keep_the_names_of_release_4() {
+    let member = |folder| start(Release::FOURTH, folder, &[COMPLETE]);
+    await_reason(&member("confirmed/master"), "silence");
+
+    let crashed = Group::join([member("confirmed/running"), member("confirmed/running")]);
+    await_reason(&crashed.servers[0], "crash");
+
+    let with_new = Group::join([member("confirmed/master"), Server::with(&[CONFIRM])]);
+    await_reason(&with_new.servers[0], "new-server");
+
+    let mut other = Group::join((0..3).map(|_| Server::with(&[CONFIRM])));
+    other.client(2).wait_for("redislock_gap_left_ms", "0");
+    let mixed = Group::join([member("confirmed/master"), other.servers.remove(2)]);
+    await_reason(&mixed.servers[0], "other-group");
 }
 
 /// Three servers without any file would grant at once. But this file has only a token, and no notes.

@@ -1,5 +1,6 @@
 //! Writes the files of a release, which the other tests of this folder read.
 
+use super::installed::switch_off_and_on;
 use super::kinds::{describe, fill, without_waiters};
 use super::stored::{copy, encoded};
 use super::{AOF, COMPLETE, CONFIRM, replies};
@@ -10,12 +11,12 @@ use redis::Value;
 use std::fs;
 use std::path::Path;
 
-/// Writes files like those in the folder `3` to `target/released/files`. After a release, add its
+/// Writes files like those in the folder `4` to `target/released/files`. After a release, add its
 /// files in a folder of their own. For `answers.txt`, first write the requests, and afterwards
-/// remove the lines that differ between servers. This command wrote the folder `3`, on Redis 7.0:
+/// remove the lines that differ between servers. This command wrote the folder `4`, on Redis 7.0:
 ///
 /// ```text
-/// MODULE=target/released/89e814e/libredis_lock.so cargo test --test server -- --ignored write_the
+/// MODULE=target/released/ee867a6/libredis_lock.so cargo test --test server -- --ignored write_the
 /// ```
 #[test]
 #[ignore = "writes files for the folder of a new version"]
@@ -34,7 +35,7 @@ fn write_the_files_of_a_new_version() {
     let environment = environment.map(|(name, path)| (name, path.to_str().expect("UTF-8")));
     write_the_files_of_a_server(&to, &environment);
     write_the_files_of_a_group(&to.join("confirmed"), &environment);
-    fs::write(to.join("answers.txt"), replies::record(Release::THIRD)).expect("a file");
+    fs::write(to.join("answers.txt"), replies::record(Release::FOURTH)).expect("a file");
 }
 
 fn write_the_files_of_a_server(to: &Path, environment: &[(&str, &str)]) {
@@ -83,6 +84,7 @@ fn write_the_files_of_a_group(to: &Path, environment: &[(&str, &str)]) {
     fs::create_dir_all(to.join("running")).expect("a folder");
     fs::copy(master.directory().join(COMPLETE), to.join("running").join(COMPLETE)).expect("a copy");
     fs::write(to.join("locks.txt"), without_waiters(&describe(&mut client))).expect("a file");
+    fs::write(to.join("group.txt"), client.info("redislock_group") + "\n").expect("a file");
     stop_and_copy(&mut master, &to.join("master"));
     stop_and_copy(&mut replicas[0], &to.join("replica"));
 }
@@ -99,10 +101,8 @@ fn stop_and_copy(server: &mut Server, to: &Path) {
 /// Starts a replica with confirmed grants, and declares that it has forgotten nothing.
 fn confirming_replica(master: &Server, environment: &[(&str, &str)]) -> Server {
     let replica = Server::within(&[CONFIRM], environment);
-    let mut client = replica.client();
-    client.say("CONFIG SET redislock.confirm-grants no");
-    client.say(&format!("CONFIG SET {CONFIRM}"));
-    client.say(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
+    switch_off_and_on(&replica);
+    replica.client().say(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
     replica
 }
 
@@ -130,6 +130,7 @@ fn add_to_the_stream(server: &Server, environment: &[(&str, &str)]) {
     }
     // With confirmed grants, a new replica makes the master send a question and an all-clear.
     client.say(&format!("CONFIG SET {CONFIRM}"));
+    switch_off_and_on(server);
     await_all_clear(&confirming_replica(server, environment));
     client.say("CONFIG SET redislock.confirm-grants no");
 }

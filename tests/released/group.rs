@@ -135,7 +135,7 @@ impl Rollout {
 
     /// Sends a request to the master until the reply is not an error, as a client does. Returns the
     /// number in the reply, or `None` for nil.
-    fn repeat(&self, request: &str) -> Option<i64> {
+    pub fn repeat(&self, request: &str) -> Option<i64> {
         let reply = self.client(self.master).insist(request);
         redis::from_redis_value(reply).expect("a number or nil")
     }

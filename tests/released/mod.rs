@@ -1,6 +1,6 @@
 //! What a released version has stored or offered keeps working.
 //!
-//! The folders `1`, `2` and `3` contain files that the three releases have written. No test changes
+//! The folders `1` to `4` contain files that the four releases have written. No test changes
 //! them, because they must stay exactly as users have them. Only the tests whose names begin with
 //! `upgrade` run a released module.
 
@@ -25,6 +25,31 @@ macro_rules! for_each_release {
             fn release_3() {
                 super::$name(super::Release::THIRD);
             }
+
+            #[test]
+            $(#[$attribute])*
+            fn release_4() {
+                super::$name(super::Release::FOURTH);
+            }
+        }
+    )+};
+}
+
+/// Like `for_each_release`, for the releases whose servers keep notes.
+macro_rules! for_each_release_with_notes {
+    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
+        mod $name {
+            #[test]
+            $(#[$attribute])*
+            fn release_3() {
+                super::$name(super::Release::THIRD);
+            }
+
+            #[test]
+            $(#[$attribute])*
+            fn release_4() {
+                super::$name(super::Release::FOURTH);
+            }
         }
     )+};
 }
@@ -35,10 +60,12 @@ mod group;
 mod installed;
 mod kinds;
 mod load;
+mod names;
 mod replies;
 mod stored;
 mod stream;
 mod upgrade;
+mod upgrade_conf;
 mod upgrade_files;
 mod upgrade_steps;
 

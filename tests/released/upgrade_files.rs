@@ -21,6 +21,13 @@ for_each_release! {
     a_release_starts_with_the_new_file_and_removes_it,
 }
 
+for_each_release_with_notes! {
+    #[ignore = "needs the git history: make test-upgrade"]
+    a_release_reads_the_notes_of_a_clean_shutdown,
+    #[ignore = "needs the git history: make test-upgrade"]
+    a_release_reads_the_gap_of_a_crash,
+}
+
 /// Starts a server on which alice holds `seat`.
 fn holding(module: &Path) -> Server {
     let server = installed::start(module, &[]);
@@ -78,9 +85,7 @@ fn holding_group() -> Rollout {
 }
 
 /// Without an AOF, the lock can come only from the notes in the file.
-#[test]
-#[ignore = "needs the git history: make test-upgrade"]
-fn release_3_reads_the_notes_of_a_clean_shutdown() {
+fn a_release_reads_the_notes_of_a_clean_shutdown(release: Release) {
     let mut rollout = holding_group();
     let token = rollout.client(rollout.master).fence("seat").expect("alice holds it");
     let is_of_alice = |hold: &Value| {
@@ -89,7 +94,7 @@ fn release_3_reads_the_notes_of_a_clean_shutdown() {
     };
     rollout.group.servers.iter_mut().for_each(Server::stop);
     for server in &mut rollout.group.servers {
-        start_again(server, &Release::THIRD.module(), &[CONFIRM, "appendonly no"]);
+        start_again(server, &release.module(), &[CONFIRM, "appendonly no"]);
         assert_eq!(gap_left_ms(server), 0);
         let mut client = server.client();
         until("alice has her lock", || {
@@ -100,14 +105,12 @@ fn release_3_reads_the_notes_of_a_clean_shutdown() {
 }
 
 /// If the release could not read the file, the server would have a gap of a day.
-#[test]
-#[ignore = "needs the git history: make test-upgrade"]
-fn release_3_reads_the_gap_of_a_crash() {
+fn a_release_reads_the_gap_of_a_crash(release: Release) {
     let began = now();
     let mut rollout = holding_group();
     rollout.group.servers.iter_mut().for_each(Server::kill);
     for server in &mut rollout.group.servers {
-        start_again(server, &Release::THIRD.module(), &[CONFIRM, "appendonly no"]);
+        start_again(server, &release.module(), &[CONFIRM, "appendonly no"]);
         let gap_ms = gap_left_ms(server);
         let lease_left_ms = u128::from(LEASE_MS) - began.elapsed().as_millis();
         assert!(lease_left_ms <= gap_ms.into() && gap_ms < DAY_MS / 2, "{gap_ms}");
