@@ -52,6 +52,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("replication", group::replication),
     ("swapdb", |facts, _| settings::swapdb(facts)),
     ("failover", failover::failover),
+    ("full-sync", |facts, _| failover::full_sync(facts)),
     ("max-ttl", |facts, _| failover::max_ttl(facts)),
     ("tls", |facts, _| failover::tls(facts)),
     ("sentinels", group::sentinels),
