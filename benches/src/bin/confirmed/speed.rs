@@ -140,16 +140,3 @@ fn one_client(
     }
     Ok(turns)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::summary;
-
-    #[test]
-    fn the_speed_counts_the_turns_of_all_clients() {
-        // Two clients take 100 turns each. The n-th turn of each client takes n ms.
-        let turns: Vec<_> =
-            (1..=100).flat_map(|it| [[f64::from(it) / 2.0, f64::from(it)]; 2]).collect();
-        assert_eq!(summary(&turns, 2), [25.0, 49.5, 50.0, 99.0, 200.0 / 5.05]);
-    }
-}

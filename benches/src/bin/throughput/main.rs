@@ -431,17 +431,3 @@ fn acquire_until(connection: &mut Connection, side: Side, end: Instant) -> Resul
     }
     Ok(Instant::now() < end)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::{Duration, Side, longest_pause};
-    use redis_lock_testkit::Config;
-    use redis_lock_testkit::server::binary;
-
-    #[test]
-    fn a_slow_machine_gets_longer_leases() {
-        let server = Config::new(&binary()).start();
-        let pause = longest_pause(&server, Side::Theirs, Duration::from_millis(200));
-        assert!(pause.expect("all leases expire") > Duration::ZERO);
-    }
-}

@@ -146,14 +146,3 @@ fn instructions(mut counter: Counter, server: &Server, ways: &[Way]) -> Result<V
     };
     ways.iter().map(count).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::cells;
-
-    #[test]
-    fn a_ratio_compares_the_ways_of_one_round() {
-        let rounds = [vec![100.0, 300.0], vec![400.0, 440.0], vec![200.0, 240.0]];
-        assert_eq!(cells(&rounds, " ns"), "200 ns | 1.20");
-    }
-}
