@@ -13,7 +13,7 @@ pub const HOLDERS: usize = 20;
 
 /// The ttl is longer than an event, so a key that the event blocks is still blocked when the event
 /// ends.
-const TTL_MS: u64 = 60_000;
+pub const TTL_MS: u64 = 60_000;
 
 /// How long a client holds a busy key.
 const WORK: Duration = Duration::from_millis(30);
@@ -40,6 +40,8 @@ pub struct Harm {
 struct Shared {
     /// The port of a sentinel.
     sentinel: u16,
+    /// The lease of the holders.
+    lease_ms: u64,
     grants: [AtomicU64; BUSY_KEYS],
     is_lost: [AtomicBool; HOLDERS],
     is_over: AtomicBool,
@@ -50,12 +52,12 @@ pub struct Load(Arc<Shared>);
 
 impl Load {
     /// Starts the clients, and waits until each key has been granted.
-    pub fn start(site: &Site) -> Result<Self> {
-        let load =
-            Self(Arc::new(Shared { sentinel: site.sentinels[0].port(), ..Shared::default() }));
+    pub fn start(site: &Site, lease_ms: u64) -> Result<Self> {
+        let sentinel = site.sentinels[0].port();
+        let load = Self(Arc::new(Shared { sentinel, lease_ms, ..Shared::default() }));
         let mut holders = load.client(false);
         for holder in 0..HOLDERS {
-            site.call(0, &format!("LOCK.ACQUIRE long:{holder} holder {TTL_MS}"))?;
+            site.call(0, &format!("LOCK.ACQUIRE long:{holder} holder {lease_ms}"))?;
         }
         spawn(move || {
             while holders.extend_all().is_some() {
@@ -125,8 +127,9 @@ impl Client {
     }
 
     fn extend_all(&mut self) -> Option<()> {
+        let lease_ms = self.shared.lease_ms;
         for holder in 0..HOLDERS {
-            if self.call(&format!("LOCK.EXTEND long:{holder} holder {TTL_MS}"))? == "0" {
+            if self.call(&format!("LOCK.EXTEND long:{holder} holder {lease_ms}"))? == "0" {
                 self.shared.is_lost[holder].store(true, Relaxed);
             }
         }

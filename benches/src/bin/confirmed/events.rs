@@ -1,7 +1,7 @@
 //! Measures the cost of each everyday event: the longest time in which no server grants a new
 //! lock, the busy keys that stay blocked, and the holders that lose their locks.
 
-use crate::busy::{BUSY_KEYS, HOLDERS, Harm, Load};
+use crate::busy::{BUSY_KEYS, HOLDERS, Harm, Load, TTL_MS};
 use crate::etcd::{self, Etcd};
 use crate::pauses::Grants;
 use crate::site::{self, Site};
@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// If an event makes the servers wait for the longest lease, the result shows a pause of a minute.
-const SETTINGS: [&str; 1] = ["redislock.max-ttl-ms 60000"];
+pub const SETTINGS: [&str; 1] = ["redislock.max-ttl-ms 60000"];
 
 /// The values of `down-after-milliseconds` in docs/FAILOVER.md.
-const ADVISED_DOWN_AFTER_MS: u32 = 3_000;
+pub const ADVISED_DOWN_AFTER_MS: u32 = 3_000;
 const ONLY_LOCKS_DOWN_AFTER_MS: u32 = 1_000;
 
 /// When an event begins, server 0 is the master.
-type Event = fn(&mut Site) -> Result<()>;
+pub type Event = fn(&mut Site) -> Result<()>;
 
 const CRASH: &str = "`kill -9` of the master";
 
@@ -33,20 +33,20 @@ const EVENTS: [(&str, Event, Option<etcd::Event>); 16] = [
     ("clean restart of a replica", |site| restart_replica(site, 1), None),
     ("clean restart of a replica while the other is down", restart_one_down, None),
     ("clean restart of all three", restart_all, None),
-    ("rolling restart, with a planned failover", roll, Some(Etcd::roll)),
+    ("rolling restart, with a plain failover", roll, Some(Etcd::roll)),
     ("rolling restart, in which the master just stops", roll_without_failover, None),
     ("`kill -9` of each server in turn", crash_after_crashes, None),
-    ("planned failover: `SENTINEL FAILOVER`", planned_failover, None),
+    ("plain failover: `SENTINEL FAILOVER`", plain_failover, None),
     ("false alarm: the master freezes until a promotion", false_alarm, None),
     ("backup: a snapshot from the master", |site| back_up(site, &[0]), None),
     ("backup: three snapshots", |site| back_up(site, &[0; 3]), None),
     ("backup: a tool follows the master for 3 s", follow, None),
-    ("backups from both replicas, then a planned failover", backups_then_failover, None),
+    ("backups from both replicas, then a plain failover", backups_then_failover, None),
 ];
 
 /// The result of one measurement.
 #[derive(Clone, Copy)]
-struct Outcome {
+pub struct Outcome {
     /// The longest time without a new lock.
     pause: Duration,
     /// `None` if no keys were in use.
@@ -60,14 +60,14 @@ impl From<Duration> for Outcome {
 }
 
 /// The name of a row, and a function that measures it once.
-type Row<'a> = (String, Box<dyn Fn() -> Result<Outcome> + Sync + 'a>);
+pub type Row<'a> = (String, Box<dyn Fn() -> Result<Outcome> + Sync + 'a>);
 
 pub fn print(arguments: &Arguments, etcd: Option<&str>) -> Result<()> {
     let Arguments { server, module, released, .. } = arguments;
     let config = &site::config(server, module, &SETTINGS)?;
     let mut rows: Vec<Row<'_>> = vec![("first start".into(), Box::new(|| first_start(config)))];
     for (name, event, of_etcd) in EVENTS {
-        let with_delay = |ms| Box::new(move || measure(watched(config, server, ms), event));
+        let with_delay = |ms| Box::new(move || measure(watched(config, server, ms), TTL_MS, event));
         if name == CRASH {
             for ms in [ADVISED_DOWN_AFTER_MS, ONLY_LOCKS_DOWN_AFTER_MS] {
                 rows.push((format!("{name}, with `down-after-milliseconds {ms}`"), with_delay(ms)));
@@ -84,12 +84,17 @@ pub fn print(arguments: &Arguments, etcd: Option<&str>) -> Result<()> {
         let config = site::config(server, released, &SETTINGS)?;
         let run = move || {
             let site = watched(&config, server, ONLY_LOCKS_DOWN_AFTER_MS);
-            measure(site, |site| upgrade(site, Path::new(module)))
+            measure(site, TTL_MS, |site| upgrade(site, Path::new(module)))
         };
         rows.push(("upgrade from version 0.2.0, with paused writes".into(), Box::new(run)));
     }
+    print_rows(rows, arguments, arguments.jobs)
+}
+
+/// Measures the rows that the arguments select, `jobs` at a time, and prints their table.
+pub fn print_rows(mut rows: Vec<Row<'_>>, arguments: &Arguments, jobs: u32) -> Result<()> {
     rows.retain(|row| row.0.contains(&arguments.event));
-    let results = run_all(&rows, arguments)?;
+    let results = run_all(&rows, arguments.repeats, jobs)?;
     println!("| event | median time without new locks | longest | blocked keys | lost holders |");
     println!("|---|---:|---:|---:|---:|");
     for (number, (name, _)) in rows.iter().enumerate() {
@@ -113,9 +118,9 @@ fn share(counts: impl ExactSizeIterator<Item = usize>, max: usize) -> String {
 }
 
 /// Returns the number of the row and the result of each measurement.
-fn run_all(rows: &[Row<'_>], arguments: &Arguments) -> Result<Vec<(usize, Outcome)>> {
+fn run_all(rows: &[Row<'_>], repeats: u32, jobs: u32) -> Result<Vec<(usize, Outcome)>> {
     let next = AtomicUsize::new(0);
-    let count = rows.len() * arguments.repeats as usize;
+    let count = rows.len() * repeats as usize;
     let job = || -> Result<Vec<_>> {
         let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let run = |row: usize| {
@@ -125,7 +130,7 @@ fn run_all(rows: &[Row<'_>], arguments: &Arguments) -> Result<Vec<(usize, Outcom
         numbers.take_while(|number| *number < count).map(|it| run(it % rows.len())).collect()
     };
     std::thread::scope(|scope| {
-        let jobs = Vec::from_iter((0..arguments.jobs).map(|_| scope.spawn(job)));
+        let jobs = Vec::from_iter((0..jobs).map(|_| scope.spawn(job)));
         let results = jobs.into_iter().map(|job| job.join().map_err(|_| "a job has panicked")?);
         Ok(results.collect::<Result<Vec<_>>>()?.concat())
     })
@@ -151,13 +156,18 @@ fn watched(config: &Config, program: &str, down_after_ms: u32) -> Site {
     site
 }
 
-fn measure(mut site: Site, event: impl FnOnce(&mut Site) -> Result<()>) -> Result<Outcome> {
+/// Causes an event under load. The holders have leases of `lease_ms`.
+pub fn measure(
+    mut site: Site,
+    lease_ms: u64,
+    event: impl FnOnce(&mut Site) -> Result<()>,
+) -> Result<Outcome> {
     let grants = Grants::default();
     for port in site.group.ports() {
         grants.probe(port);
     }
     grants.await_one()?;
-    let load = Load::start(&site)?;
+    let load = Load::start(&site, lease_ms)?;
     // The sentinels check the master once a second, so the result depends on when the event begins.
     std::thread::sleep(Duration::from_millis(fastrand::u64(..1_000)));
     if site.master()? != 0 {
@@ -180,7 +190,7 @@ fn demote(site: &Site) -> Result<()> {
 }
 
 /// Waits until the two replicas of server 0 work together without it.
-fn await_successor(site: &Site) -> Result<()> {
+pub fn await_successor(site: &Site) -> Result<()> {
     wait("Sentinel names a new master", || site.master().is_ok_and(|master| master != 0))?;
     let master = site.master()?;
     site.await_link(3 - master, master)
@@ -202,7 +212,7 @@ fn revive_empty(site: &mut Site) -> Result<()> {
     site.start_again(0)
 }
 
-fn restart(site: &mut Site, server: usize) -> Result<()> {
+pub fn restart(site: &mut Site, server: usize) -> Result<()> {
     site.stop(server)?;
     site.start_again(server)
 }
@@ -226,7 +236,7 @@ fn restart_all(site: &mut Site) -> Result<()> {
 
 fn roll(site: &mut Site) -> Result<()> {
     (1..3).try_for_each(|replica| restart_replica(site, replica))?;
-    planned_failover(site)?;
+    plain_failover(site)?;
     restart(site, 0)?;
     demote(site)
 }
@@ -265,7 +275,7 @@ fn crash_after_crashes(site: &mut Site) -> Result<()> {
 }
 
 /// Waits until the sentinels have connected to both replicas, so that they can promote one.
-fn await_sentinel(site: &Site) -> Result<()> {
+pub fn await_sentinel(site: &Site) -> Result<()> {
     wait("the sentinels see the replicas", || {
         (1..3).all(|replica| {
             let clients = site.call(replica, "CLIENT LIST").unwrap_or_default();
@@ -274,7 +284,7 @@ fn await_sentinel(site: &Site) -> Result<()> {
     })
 }
 
-fn planned_failover(site: &mut Site) -> Result<()> {
+pub fn plain_failover(site: &mut Site) -> Result<()> {
     await_sentinel(site)?;
     site.order_failover();
     await_successor(site)
@@ -317,5 +327,5 @@ fn follow(site: &mut Site) -> Result<()> {
 
 fn backups_then_failover(site: &mut Site) -> Result<()> {
     back_up(site, &[1, 2])?;
-    planned_failover(site)
+    plain_failover(site)
 }

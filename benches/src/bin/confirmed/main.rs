@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
 
 mod busy;
+mod data;
 mod etcd;
 mod events;
 mod notes;
@@ -35,10 +36,10 @@ struct Arguments {
     /// speed: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 800)]
     milliseconds: u64,
-    /// events: only those whose names contain this text
+    /// events, data: only those whose names contain this text
     #[arg(long, default_value = "")]
     event: String,
-    /// events: how often each one happens, each time to new servers
+    /// events, data: how often each one happens, each time to new servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
     /// events: how many happen at the same time. Their servers are almost idle.
@@ -51,6 +52,9 @@ struct Arguments {
     /// notes: the number of held locks
     #[arg(long, default_value_t = 1_000_000)]
     locks: u64,
+    /// data: the size of the other data
+    #[arg(long, default_value_t = 1_000)]
+    megabytes: u64,
     /// The server
     server: String,
 }
@@ -63,11 +67,13 @@ enum Topic {
     Events,
     /// A master that needs the notes of many locks
     Notes,
+    /// Two failovers and a restart beside other data
+    Data,
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let needs_etcd = arguments.tables.iter().any(|it| *it != Topic::Notes);
+    let needs_etcd = arguments.tables.iter().any(|it| matches!(it, Topic::Speed | Topic::Events));
     let etcd = needs_etcd.then(|| etcd::prepare(&arguments.etcd)).and_then(|version| {
         version.inspect_err(|error| println!("The tables leave out etcd: {error}\n")).ok()
     });
@@ -76,6 +82,7 @@ fn main() -> Result<()> {
             Topic::Speed => speed::print(&arguments, etcd.as_deref())?,
             Topic::Events => events::print(&arguments, etcd.as_deref())?,
             Topic::Notes => notes::print(&arguments)?,
+            Topic::Data => data::print(&arguments)?,
         }
         println!();
     }

@@ -50,10 +50,7 @@ impl Site {
     /// Shuts a server down cleanly, as a service manager does.
     pub fn stop(&mut self, server: usize) -> Result<()> {
         // A server refuses to exit while it writes its first AOF.
-        let is_written = |field| self.shows(server, "persistence", field);
-        wait("the AOF is written", || {
-            is_written("aof_rewrite_in_progress:0") && is_written("aof_rewrite_scheduled:0")
-        })?;
+        self.await_aof(server)?;
         self.server(server).signal("TERM");
         self.server(server).wait_for_end();
         Ok(())
@@ -90,6 +87,13 @@ impl Site {
     pub fn await_link(&self, replica: usize, master: usize) -> Result<()> {
         let link = format!("master_port:{}\r\nmaster_link_status:up", self.group.port(master));
         wait("the replica follows its master", || self.shows(replica, "replication", &link))
+    }
+
+    pub fn await_aof(&self, server: usize) -> Result<()> {
+        let is_written = |field| self.shows(server, "persistence", field);
+        wait("the AOF is written", || {
+            is_written("aof_rewrite_in_progress:0") && is_written("aof_rewrite_scheduled:0")
+        })
     }
 
     pub fn await_no_gap(&self, server: usize) -> Result<()> {
