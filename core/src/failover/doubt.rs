@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 /// The maximum number of answers to one question that a master keeps.
 const MAX_ANSWERS: usize = 16;
 
+/// Five years. See [`Witness::leases_until`].
+const LONGEST_REAL_GAP: Millis = Millis::new(Millis::MAX.get() / 2);
+
 /// The group and the gap of a server. They decide whether and when the server can help to end a
 /// doubt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,6 +34,13 @@ impl Witness {
 
     pub fn standing(self, now: BootTime) -> Standing {
         Standing { group: self.group, gap_ms: now.until(self.gap_until).get() }
+    }
+
+    /// Returns the end of the gap, or zero if the gap stands for no lease. Version 0.2.0 reads the
+    /// file of a new server as a gap of ten years, and passes that gap on.
+    pub fn leases_until(self, now: BootTime) -> BootTime {
+        let is_endless = now.until(self.gap_until) > LONGEST_REAL_GAP;
+        if is_endless { BootTime::ZERO } else { self.gap_until }
     }
 }
 
@@ -111,6 +121,8 @@ pub(crate) struct Outlook {
 pub(super) struct Doubt {
     /// The time from which the master may close the doubt, or `None` if the doubt is closed.
     until: Option<BootTime>,
+    /// Whether enough servers have vouched for `until`. Otherwise `until` is only a time-out.
+    has_witnesses: bool,
     question: Option<u128>,
     /// The answers by their nonces.
     answers: BTreeMap<u64, Heard>,
@@ -122,8 +134,16 @@ impl Doubt {
         *self = Self { until: self.until.max(Some(until)), ..Self::default() };
     }
 
+    /// Delays the time-out, because a lease that the master lacks may last until `end`.
+    pub fn outlast(&mut self, end: BootTime) {
+        if self.is_open() && !self.has_witnesses {
+            self.until = self.until.max(Some(end));
+        }
+    }
+
     pub fn close(&mut self) {
         self.until = None;
+        self.has_witnesses = false;
     }
 
     pub fn is_open(&self) -> bool {
@@ -173,8 +193,11 @@ impl Doubt {
     /// Shortens the doubt as far as the answers without notes allow.
     pub fn count(&mut self, master: Witness) {
         let counted = self.answers.values().filter(|heard| heard.notes.is_none());
-        if let Some(end) = end_with(master, counted) {
-            self.until = self.until.min(Some(end));
+        if let Some(end) = end_with(master, counted)
+            && self.until.is_some_and(|until| end <= until)
+        {
+            self.until = Some(end);
+            self.has_witnesses = true;
         }
     }
 
