@@ -22,6 +22,8 @@ impl Engine {
 
     /// Panics if a step has broken a promise to the caller. `before` is from [`Engine::own_holds`].
     pub(super) fn audit(&mut self, now: Now, event: &Event, reply: &Reply, mut before: Holds) {
+        self.role.recovery.check(self.role.is_master);
+        self.role.file.check();
         let client = event.client();
         let mut keys = std::mem::take(&mut self.out.keys);
         if reply.comes_later() {

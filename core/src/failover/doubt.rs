@@ -169,19 +169,27 @@ impl Doubt {
 
     /// Records an answer to the latest question. An answer can arrive twice.
     pub fn hear(&mut self, nonce: u64, heard: Heard) {
+        debug_assert!(self.question.is_some(), "an answer has no question");
         if self.answers.len() < MAX_ANSWERS {
             self.answers.entry(nonce).or_insert(heard);
         }
     }
 
+    /// Returns whether this replica has offered notes that the master has not dealt with.
+    pub fn has_notes_of(&self, nonce: u64) -> bool {
+        self.answers.get(&nonce).is_some_and(|heard| heard.notes.is_some())
+    }
+
     /// The master has dealt with the notes of this replica.
     pub fn drop_notes(&mut self, nonce: u64) {
+        debug_assert!(self.has_notes_of(nonce), "the replica has offered no notes");
         self.answers.entry(nonce).and_modify(|heard| heard.notes = None);
     }
 
     /// Returns the nonces that no all-clear has named yet. The caller must put them into an
     /// all-clear.
     pub fn take_uncleared(&mut self) -> Vec<u64> {
+        debug_assert!(!self.is_open(), "a master in doubt gives an all-clear");
         let mut nonces = Vec::new();
         for (nonce, heard) in self.answers.iter_mut().filter(|(_, heard)| !heard.is_cleared) {
             heard.is_cleared = true;
@@ -221,6 +229,16 @@ impl Doubt {
             Reason::Silence
         };
         Outlook { reason, until: end.map_or(self.until(), |end| end.min(self.until())) }
+    }
+
+    /// Panics if the state is inconsistent.
+    pub fn check(&self) {
+        assert!(self.question.is_some() || self.answers.is_empty(), "an answer has no question");
+        if self.is_open() {
+            assert!(self.answers.values().all(|it| !it.is_cleared), "an all-clear came too early");
+        } else {
+            assert!(!self.has_witnesses, "the next doubt would ignore longer gaps");
+        }
     }
 }
 

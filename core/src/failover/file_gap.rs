@@ -71,7 +71,16 @@ impl FileGap {
             self.written = Some(wanted);
         }
         self.covered_until = now.after(self.allowance);
+        debug_assert!(self.covers(last_end), "a hold outlasts the gap in the file");
+        debug_assert!(self.written.is_some_and(|it| it.group == own.group), "the group is old");
+        debug_assert!(self.written.is_some_and(|it| it.gap_ms >= own.gap_ms), "the gap is short");
         is_due
+    }
+
+    /// Panics if the server can store a lease that outlasts the gap in the file.
+    pub fn check(&self) {
+        let gap_ms = self.written.map_or(0, |it| it.gap_ms);
+        assert!(self.allowance.get() <= gap_ms, "the file does not cover the allowance");
     }
 
     fn review_allowance(&mut self, now: BootTime, group: Group, lease: Millis, longest: Millis) {
