@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `parts/`   | for each part of the protocol, a search that breaks a promise without it |
 //! | `searches` | searches with all parts, which find nothing |
+//! | `wide`     | three of these searches with a free choice of the first promotion |
 //! | `setups`   | the openings and assertions that these searches share |
 //! | `model/`   | the three servers of these searches, which decide with `Recovery` and `Merge` |
 //! | `walks/`   | long random sequences on three whole engines, and chosen ones in `scenes/` |
@@ -13,7 +14,7 @@
 //!
 //! ```sh
 //! cargo test -p redis-lock-core --test engine -- --nocapture failover::parts  # the sequences
-//! cargo test -p redis-lock-core --test engine -- --ignored  # long searches and walks
+//! cargo test -p redis-lock-core --test engine -- --ignored --skip wide_  # long searches and walks
 //! SEED=7 cargo test -p redis-lock-core --test engine -- --nocapture walks::no_lock
 //! ```
 //!
@@ -28,3 +29,4 @@ mod setups;
 mod single;
 mod size;
 mod walks;
+mod wide;
