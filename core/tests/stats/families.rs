@@ -2,7 +2,7 @@
 
 use crate::support::at;
 use crate::support::request::{Action, Request};
-use crate::support::server::Server;
+use crate::support::server::{Server, all_of};
 use redis_lock_core::{Bytes, Event, HoldSpec, MAX_FAMILIES, Millis, Now, Options, Stats, Wait};
 use std::collections::BTreeMap;
 
@@ -33,6 +33,12 @@ impl Site {
 
     fn release(&mut self, db: u32, key: &str, owner: &[u8]) {
         self.server.send(self.now, &Request { db, ..Request::new(&[key], owner, Action::RELEASE) });
+    }
+
+    /// Lets time pass, and only then lets the engine notice the leases that have expired.
+    fn expire_at(&mut self, ms: u64) {
+        self.now = at(ms);
+        all_of(|| self.server.expire(self.now, 16));
     }
 
     fn lock_once(&mut self, key: &str) {
@@ -133,6 +139,60 @@ fn keys_that_find_no_room_are_counted_in_one_family() {
     site.flood(1_000, &[&format!("{}%", "a/".repeat(40))]);
     assert_eq!(site.grants().values().sum::<u64>(), 1_000);
     assert!(site.grants().contains_key("*"));
+}
+
+#[test]
+fn a_reset_makes_room_in_a_full_table() {
+    let mut site = Site::new();
+    site.flood(1_000, &[&format!("{}%", "a/".repeat(40))]);
+    assert!(site.grants().contains_key("*"));
+    site.server.step(site.now, Event::Stats(Stats::Reset));
+    site.lock_once("report");
+    assert_eq!(site.names(), ["report"]);
+}
+
+#[test]
+fn a_hold_ends_with_its_lease_even_if_the_engine_notices_that_late() {
+    let mut site = Site::new();
+    site.acquire(0, "report", b"alice");
+    site.expire_at(90_000);
+    let rows = site.server.engine.families(site.now.boot);
+    assert_eq!((rows[0].figures.expired, rows[0].figures.holds.sum_us()), (1, 60_000_000));
+}
+
+#[test]
+fn families_that_join_keep_all_their_figures() {
+    const KEYS: u64 = 1_000;
+    let mut site = Site::new();
+    let try_once = Action::acquire(HoldSpec { ttl: MINUTE, options: Options::USUAL }, Wait::No);
+    let mut keys = Vec::new();
+    for round in 0..KEYS {
+        let key = site.key("user:%");
+        let start_ms = round * 100_000;
+        site.now = at(start_ms);
+        for owner in [&b"alice"[..], b"alice", b"bob"] {
+            site.acquire(0, &key, owner);
+        }
+        site.server.send(site.now, &Request::new(&[&key], "carol", try_once));
+        site.now = at(start_ms + 1);
+        site.release(0, &key, b"alice");
+        site.acquire(0, &key, b"bob");
+        if round == 5 {
+            site.now = at(start_ms + 2);
+            site.acquire(0, &key, b"bob");
+        }
+        site.expire_at(start_ms + 90_000);
+        keys.push(key);
+    }
+    assert_eq!(site.names(), ["user:*"]);
+    let rows = site.server.engine.families(site.now.boot);
+    let figures = rows[0].figures;
+    assert_eq!((figures.grants, figures.waited, figures.gave_up), (2 * KEYS, KEYS, KEYS));
+    assert_eq!((figures.expired, figures.extensions), (KEYS, KEYS + 1));
+    assert_eq!((figures.waits.count(), rows[0].wait_sum_us), (KEYS, KEYS * 1_000));
+    assert_eq!(figures.holds.count(), 2 * KEYS);
+    let longest = figures.longest_hold.as_ref().expect("holds have ended");
+    assert_eq!((longest.us, &*longest.key), (60_001_000, keys[5].as_bytes()));
 }
 
 #[test]

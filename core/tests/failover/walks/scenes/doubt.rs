@@ -173,3 +173,17 @@ fn a_new_master_is_alone_with_its_id_if_it_restarts_before_its_all_clear_arrives
     assert_eq!(scene.cause(), Some(Cause::Doubt(Reason::OtherGroup)));
     assert!(left(&scene) > Millis::new(MAX_TTL.get() - 1_000));
 }
+
+/// The master may have come from another group, whose members must not count for this one.
+#[test]
+fn a_master_draws_a_new_id_if_no_replica_has_its_id() {
+    let mut scene = Scene::new();
+    scene.group.restart(FIRST_MASTER, Restart::OtherGroup);
+    let foreign = scene.group.standing(FIRST_MASTER).group;
+    scene.run_for(1_000);
+    scene.group.ms += longest_lease(MAX_TTL).get();
+    scene.recover();
+    let own = scene.group.standing(FIRST_MASTER).group;
+    assert!(matches!(own, Group::Id(_)) && own != foreign, "{own:?}");
+    assert_eq!([AHEAD, BEHIND].map(|id| scene.group.standing(id).group), [own; 2]);
+}
