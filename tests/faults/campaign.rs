@@ -115,9 +115,3 @@ impl Drop for Campaign {
         }
     }
 }
-
-/// Runs a campaign without protection until it returns that a lock has had two holders. Random faults
-/// can miss every holder, so one campaign is not always enough.
-pub fn assert_second_holder_appears(campaign: impl Fn() -> bool) {
-    assert!((0..4).any(|_| campaign()), "the faults prove nothing");
-}

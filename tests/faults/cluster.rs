@@ -8,6 +8,7 @@ use crate::support::cluster::{
 };
 use crate::support::eventually::within;
 use crate::support::{Client, Server, eventually, pass};
+use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
 use std::time::Duration;
 
 /// How long the test waits for a planned failover before it sends CLUSTER FAILOVER again.
@@ -65,10 +66,29 @@ impl Cluster {
         self.servers.iter().position(follows).expect("each master has a replica")
     }
 
-    /// Injects a fault that affects the slot of a random lock.
-    fn inject(&mut self, fault: Fault, campaign: &mut Campaign) {
-        let key = lock(campaign.random.u32(..HABITS.keys));
-        let slot = self.servers[0].client().number(&format!("CLUSTER KEYSLOT {key}")) as u32;
+    fn slot(&self, key: u32) -> u32 {
+        self.servers[0].client().number(&format!("CLUSTER KEYSLOT {}", lock(key))) as u32
+    }
+
+    /// Injects a fault just after a grant. Before a takeover, the replica misses that grant.
+    fn aim(&mut self, fault: Fault, campaign: &mut Campaign) -> Target {
+        self.servers.iter().for_each(allow_long_ttl);
+        let slot = self.slot(KEY);
+        let master = self.owner(slot);
+        if let Fault::Takeover = fault {
+            cut_off(&mut self.servers[self.replica_of(master)].client());
+        }
+        let mut target = Target::acquire(KEY, LONG_TTL, self.servers[master].port());
+        self.inject(fault, slot, campaign);
+        let heir = eventually("the slot has another owner", || {
+            Some(self.owner(slot)).filter(|&owner| owner != master)
+        });
+        target.contest(self.servers[heir].port(), &[QUARANTINE]);
+        target
+    }
+
+    /// Injects a fault that affects a slot.
+    fn inject(&mut self, fault: Fault, slot: u32, campaign: &mut Campaign) {
         let master = self.owner(slot);
         match fault {
             Fault::MoveSlot | Fault::MoveWholeSlot => {
@@ -133,26 +153,28 @@ fn move_slot(slot: u32, from: &Server, to: &Server, fault: Fault) {
     give(slot, &mut source, &mut target);
 }
 
-fn run(mut cluster: Cluster, trials: u64, faults: &[Fault], promised: &[Rule]) {
+fn run(mut cluster: Cluster, trials: u64, faults: &[Fault], aimed: Fault, promised: &[Rule]) {
     let mut campaign = Campaign::start(trials);
     let clients = Clients::start(&cluster.ports(), HABITS, campaign.random.u64(..));
     clients.await_grants();
     while campaign.next_trial() {
         pass(campaign.up_to(100));
         let fault = campaign.choose(faults);
-        cluster.inject(fault, &mut campaign);
+        let slot = cluster.slot(campaign.random.u32(..HABITS.keys));
+        cluster.inject(fault, slot, &mut campaign);
         await_health(&cluster.servers);
         clients.await_grants();
     }
     let grants = clients.stop();
     cluster.servers.iter_mut().for_each(Server::assert_healthy);
     campaign.check(&grants, promised);
+    cluster.aim(aimed, &mut campaign).assert_one_holder();
 }
 
 #[test]
 fn slots_move_while_locks_are_held() {
     let cluster = Cluster::start(0, &[]);
-    run(cluster, 12, &[Fault::MoveSlot, Fault::MoveWholeSlot], &Rule::ALL);
+    run(cluster, 12, &[Fault::MoveSlot, Fault::MoveWholeSlot], Fault::MoveSlot, &Rule::ALL);
 }
 
 #[test]
@@ -163,5 +185,5 @@ fn with_quarantine_no_cluster_failover_gives_a_lock_to_two_clients() {
         &["min-replicas-max-lag 2", "redislock.quarantine yes", "redislock.max-ttl-ms 400"],
     );
     let faults = [PlannedFailover, Takeover, MasterDies, MasterStops, MoveSlot, MoveWholeSlot];
-    run(cluster, 3, &faults, &[Rule::UniqueTokens, Rule::RisingTokens, Rule::OneHolder]);
+    run(cluster, 3, &faults, Takeover, &Rule::OF_FAILOVERS);
 }

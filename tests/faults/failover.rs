@@ -1,10 +1,11 @@
 //! Failovers with one master and two replicas. Each test promotes a replica while the old master is
 //! dead, paused or still running.
 
-use crate::campaign::{Campaign, assert_second_holder_appears};
+use crate::campaign::Campaign;
 use crate::clients::{Clients, USUAL};
 use crate::history::{Grant, Rule, time};
 use crate::support::{Client, Config, Group, catch_up, eventually, pass};
+use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
 use redis::{Value, from_redis_value};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,6 +69,19 @@ impl Failovers {
         self.group.wait_for_replicas(successor, 2);
     }
 
+    /// Promotes a replica that has missed a grant.
+    fn aim(&self) -> Target {
+        let successor = (self.master + 1) % 3;
+        let other = (self.master + 2) % 3;
+        self.group.servers.iter().for_each(allow_long_ttl);
+        cut_off(&mut self.group.client(successor));
+        let mut target = Target::acquire(KEY, LONG_TTL, self.group.port(self.master));
+        self.group.promote(successor);
+        self.group.follow(other, successor);
+        target.contest(self.group.port(successor), &[QUARANTINE]);
+        target
+    }
+
     /// Removes each grant that an old master made after a replica had been promoted.
     fn remove_grants_of_old_masters(&self, grants: &mut Vec<Grant>) {
         grants.retain(|grant| {
@@ -101,16 +115,12 @@ fn with_quarantine_no_failover_gives_a_lock_to_two_clients() {
     let grants = clients.stop();
     failovers.group.assert_healthy();
     campaign.check(&grants, &[Rule::UniqueTokens, Rule::RisingTokens, Rule::OneHolder]);
+    failovers.aim().assert_one_holder();
 }
 
 /// Shows that quarantine is necessary: without it, a failover can give one lock to two clients.
 #[test]
 fn without_quarantine_two_masters_grant_the_same_lock_with_different_tokens() {
-    assert_second_holder_appears(fail_over_without_quarantine);
-}
-
-/// Returns whether a lock has had two holders.
-fn fail_over_without_quarantine() -> bool {
     use Fault::*;
     let mut campaign = Campaign::start(8);
     let mut failovers = Failovers::start(&["appendonly yes", "redislock.replicate-queue yes"]);
@@ -127,11 +137,10 @@ fn fail_over_without_quarantine() -> bool {
     let mut grants = clients.stop();
     assert_same_locks(&failovers);
     failovers.group.assert_healthy();
-    let had_two_holders = !Rule::OneHolder.violations(&grants).is_empty();
     campaign.check(&grants, &[Rule::UniqueTokens]);
     failovers.remove_grants_of_old_masters(&mut grants);
     campaign.check(&grants, &[Rule::RisingTokens]);
-    had_two_holders
+    failovers.aim().assert_two_holders();
 }
 
 fn hold_some_locks(client: &mut Client, trial: u64) {

@@ -1,5 +1,6 @@
 //! Fault injection tests: servers crash, pause, fail over and migrate slots while clients acquire
-//! locks. Each test compares the clients' grants with the rules in `history.rs`.
+//! locks. Each test compares the clients' grants with the rules in `history.rs`. After its random
+//! faults, a campaign aims one more fault at a grant: see `target.rs`.
 //!
 //! `make test-faults` runs all fault tests. `make test-faults MINUTES=15` runs each fault test for
 //! 15 minutes.
@@ -13,6 +14,7 @@ mod failover;
 mod history;
 mod links;
 mod one_server;
+mod target;
 mod vanishing;
 
 use redis_lock_testkit as support;

@@ -1,10 +1,11 @@
 //! Faults of a single server: crashes, pauses and a wrong clock.
 
-use crate::campaign::{Campaign, assert_second_holder_appears};
-use crate::clients::{Clients, Habits, USUAL};
+use crate::campaign::Campaign;
+use crate::clients::{Clients, USUAL};
 use crate::clock::WallClock;
-use crate::history::{Grant, Rule};
+use crate::history::Rule;
 use crate::support::{Server, pass};
+use crate::target::{KEY, LONG_MAX_TTL, LONG_TTL, QUARANTINE, Target, allow_long_ttl};
 use std::fs;
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +56,17 @@ fn a_server_with_a_safe_aof_keeps_all_promises() {
     let grants = clients.stop();
     server.assert_healthy();
     campaign.check(&grants, &Rule::ALL);
+    aim(&mut server).assert_one_holder();
+}
+
+/// Kills the server just after a grant.
+fn aim(server: &mut Server) -> Target {
+    allow_long_ttl(server);
+    server.configure(&[LONG_MAX_TTL]);
+    let mut target = Target::acquire(KEY, LONG_TTL, server.port());
+    server.crash();
+    target.contest(server.port(), &[QUARANTINE]);
+    target
 }
 
 fn inject(fault: Fault, campaign: &mut Campaign, clock: &WallClock, server: &mut Server) {
@@ -103,7 +115,7 @@ fn inject(fault: Fault, campaign: &mut Campaign, clock: &WallClock, server: &mut
 }
 
 /// Runs a server that loses its latest grants whenever it is killed.
-fn forgetful_server(settings: &[&str], habits: Habits) -> (Campaign, Vec<Grant>) {
+fn forgetful_server(settings: &[&str], promised: &[Rule]) -> Target {
     #[derive(Clone, Copy, Debug)]
     enum End {
         Kill,
@@ -115,7 +127,7 @@ fn forgetful_server(settings: &[&str], habits: Habits) -> (Campaign, Vec<Grant>)
     use End::*;
     let mut campaign = Campaign::start(8);
     let mut server = Server::with(settings);
-    let clients = Clients::start(&[server.port()], habits, campaign.random.u64(..));
+    let clients = Clients::start(&[server.port()], USUAL, campaign.random.u64(..));
     while campaign.next_trial() {
         clients.await_grants();
         pass(campaign.up_to(300));
@@ -141,24 +153,18 @@ fn forgetful_server(settings: &[&str], habits: Habits) -> (Campaign, Vec<Grant>)
     clients.await_grants();
     let grants = clients.stop();
     server.assert_healthy();
-    (campaign, grants)
+    campaign.check(&grants, promised);
+    aim(&mut server)
 }
 
 #[test]
 fn quarantine_protects_locks_that_a_server_forgot() {
     let settings = ["redislock.quarantine yes", "redislock.max-ttl-ms 400"];
-    let (campaign, grants) = forgetful_server(&settings, USUAL);
-    campaign.check(&grants, &[Rule::UniqueTokens, Rule::RisingTokens, Rule::OneHolder]);
+    forgetful_server(&settings, &Rule::OF_FAILOVERS).assert_one_holder();
 }
 
 /// Shows that quarantine is necessary: without it, a crash can give one lock to two clients.
 #[test]
 fn without_quarantine_forgotten_locks_get_a_second_holder() {
-    // With long leases, some clients still hold a lock when the server has restarted.
-    let habits = Habits { ttl_ms: 3_000, max_hold_ms: 1_000, ..USUAL };
-    assert_second_holder_appears(|| {
-        let (campaign, grants) = forgetful_server(&[], habits);
-        campaign.check(&grants, &[Rule::UniqueTokens, Rule::RisingTokens]);
-        !Rule::OneHolder.violations(&grants).is_empty()
-    });
+    forgetful_server(&[], &[Rule::UniqueTokens, Rule::RisingTokens]).assert_two_holders();
 }

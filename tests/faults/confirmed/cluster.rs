@@ -10,6 +10,7 @@ use crate::history::Rule;
 use crate::support::cluster::{Layout, form, slots_by_port};
 use crate::support::eventually::within;
 use crate::support::{Client, eventually, pass};
+use crate::target::{KEY, Target};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -91,11 +92,13 @@ impl Cluster {
         replicas.try_into().expect("two replicas")
     }
 
+    fn slot(&self, key: u32) -> u32 {
+        self.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {}", lock(key))) as u32
+    }
+
     /// Returns the locks in a range of slots.
     fn locks_in(&self, slots: &RangeInclusive<u32>) -> Vec<u32> {
-        let mut client = self.hosts.servers[0].client();
-        let mut slot = |key| client.number(&format!("CLUSTER KEYSLOT {}", lock(key))) as u32;
-        (0..Self::HABITS.keys).filter(|&key| slots.contains(&slot(key))).collect()
+        (0..Self::HABITS.keys).filter(|&key| slots.contains(&self.slot(key))).collect()
     }
 }
 
@@ -142,6 +145,19 @@ impl Deployment for Cluster {
         self.restart_stuck();
         self.await_health();
     }
+
+    fn aim(&mut self) -> Target {
+        self.await_health();
+        let slot = self.slot(KEY);
+        let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
+        let (_, master) = shard.expect("every slot has an owner");
+        let [successor, other] = self.replicas_of(master);
+        self.hosts.order(other, "CONFIG SET cluster-replica-no-failover yes");
+        let mut target = self.hosts.aim(master, [successor, other]);
+        self.hosts.order(successor, "CLUSTER FAILOVER TAKEOVER");
+        target.contest(self.hosts.servers[successor].port(), &[]);
+        target
+    }
 }
 
 #[test]
@@ -150,8 +166,8 @@ fn with_confirmed_grants_no_cluster_failover_gives_a_lock_to_two_clients() {
     expect_one_holder(Cluster::start(Setup::WithAof), campaign, &Rule::OF_FAILOVERS);
 }
 
+/// Has no random trial, because nine servers need much CPU time.
 #[test]
-#[ignore = "takes a minute: make test-faults CAMPAIGN='--ignored cluster'"]
 fn without_confirmed_grants_a_cluster_failover_gives_a_lock_to_two_clients() {
-    expect_two_holders(|| Cluster::start(Setup::Control), 6);
+    expect_two_holders(Cluster::start(Setup::Control), Campaign::start(0));
 }

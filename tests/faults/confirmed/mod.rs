@@ -2,6 +2,7 @@
 //! grants locks. The campaigns also count the keys that stay blocked, and the holders that lose their
 //! locks.
 
+mod breaks;
 mod cluster;
 mod everyday;
 mod hosts;
@@ -10,10 +11,11 @@ mod network;
 mod script;
 mod sentinel;
 
-use crate::campaign::{Campaign, assert_second_holder_appears};
+use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
 use crate::history::{Grant, Rule};
 use crate::support::{Server, pass};
+use crate::target::Target;
 use hosts::{Fault, Hosts, Setup, Spare};
 use load::{Harm, Load};
 
@@ -37,6 +39,9 @@ trait Deployment {
     /// Injects faults, then repairs everything.
     fn fail(&mut self, campaign: &mut Campaign, clients: &Clients);
 
+    /// Promotes a replica that has missed a grant. Repairs nothing, so the campaign must end.
+    fn aim(&mut self) -> Target;
+
     /// Returns whether the latest faults must neither block a key nor make a holder lose its lock.
     fn must_be_harmless(&self) -> bool {
         false
@@ -52,6 +57,7 @@ fn run<D: Deployment>(
     let habits = Habits { trusts_replies, ..D::HABITS };
     let hosts = deployment.hosts();
     let max_ttl = hosts.max_ttl;
+    let has_load = hosts.setup.has_load();
     let servers: Vec<u16> = hosts.servers.iter().map(Server::port).collect();
     let front = network::open_front(&hosts.network, servers.clone());
     let clients =
@@ -60,11 +66,11 @@ fn run<D: Deployment>(
     let mut grants = Vec::new();
     let mut total = Harm::default();
     while campaign.next_trial() {
-        let load = Load::start(&servers, max_ttl, campaign);
+        let load = has_load.then(|| Load::start(&servers, max_ttl, campaign));
         pass(campaign.up_to(300));
         deployment.fail(campaign, &clients);
         clients.await_grants();
-        let harm = load.finish(&mut grants);
+        let harm = load.map(|load| load.finish(&mut grants)).unwrap_or_default();
         if deployment.must_be_harmless() {
             assert_eq!(harm, Harm::default(), "an ordinary event has done harm");
         }
@@ -82,15 +88,12 @@ fn run<D: Deployment>(
 fn expect_one_holder(mut deployment: impl Deployment, mut campaign: Campaign, promised: &[Rule]) {
     let grants = run(&mut deployment, &mut campaign, true);
     campaign.check(&grants, promised);
+    deployment.aim().assert_one_holder();
 }
 
-/// Shows that the faults would give a lock to two clients without `redislock.confirm-grants`.
-fn expect_two_holders<D: Deployment>(start: impl Fn() -> D, trials: u64) {
-    assert_second_holder_appears(|| {
-        let mut deployment = start();
-        let mut campaign = Campaign::start(trials);
-        let grants = run(&mut deployment, &mut campaign, false);
-        campaign.check(&grants, &[Rule::UniqueTokens]);
-        !Rule::OneHolder.violations(&grants).is_empty()
-    });
+/// Shows that the aimed fault gives a lock to two clients without `redislock.confirm-grants`.
+fn expect_two_holders(mut deployment: impl Deployment, mut campaign: Campaign) {
+    let grants = run(&mut deployment, &mut campaign, false);
+    campaign.check(&grants, &[Rule::UniqueTokens]);
+    deployment.aim().assert_two_holders();
 }

@@ -1,5 +1,6 @@
 //! One master, two replicas and three sentinels, which promote a replica if the master fails.
 
+use super::network::is_master;
 use super::{
     Deployment, Fault, HABITS, Hosts, Setup, expect_one_holder, expect_two_holders, pass_outage,
 };
@@ -9,7 +10,9 @@ use crate::history::Rule;
 use crate::support::eventually::within;
 use crate::support::sentinel::{MASTER, fact_of, master_of};
 use crate::support::server::binary;
-use crate::support::{Client, Config, Proxy, Sentinel, eventually};
+use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
+use crate::target::Target;
+use std::collections::HashMap;
 use std::time::Duration;
 
 const HOSTS: usize = 3;
@@ -81,6 +84,21 @@ impl Watched {
         })
     }
 
+    /// Keeps the sentinels from promoting this replica.
+    fn rule_out(&self, replica: usize) {
+        let port = self.hosts.gates[replica].port().to_string();
+        let knows_it = |sentinel: &Sentinel| {
+            let reply = sentinel.client().call(&["SENTINEL", "REPLICAS", MASTER]);
+            let replicas: Vec<HashMap<String, String>> =
+                redis::from_redis_value(reply).expect("a list of maps");
+            replicas.iter().any(|it| it["port"] == port && it["slave-priority"] == "0")
+        };
+        until("the sentinels know the priority", || {
+            self.hosts.order(replica, "CONFIG SET replica-priority 0");
+            self.sentinels.iter().all(knows_it)
+        });
+    }
+
     fn sentinel(&self, campaign: &mut Campaign) -> Client {
         self.sentinels[campaign.random.usize(..HOSTS)].client()
     }
@@ -125,6 +143,20 @@ impl Deployment for Watched {
         self.hosts.heal();
         self.await_health();
     }
+
+    fn aim(&mut self) -> Target {
+        let old = self.await_health();
+        let [successor, other] = replicas_of(old);
+        self.rule_out(other);
+        let mut target = self.hosts.aim(old, [successor, other]);
+        let port = self.hosts.servers[successor].port();
+        until("the successor is promoted", || {
+            self.sentinels[successor].client().try_call(&["SENTINEL", "FAILOVER", MASTER]).ok();
+            is_master(port).unwrap_or(false)
+        });
+        target.contest(port, &[]);
+        target
+    }
 }
 
 #[test]
@@ -135,5 +167,5 @@ fn with_confirmed_grants_sentinel_gives_no_lock_to_two_clients() {
 
 #[test]
 fn without_confirmed_grants_sentinel_gives_a_lock_to_two_clients() {
-    expect_two_holders(|| Watched::start(Setup::Control, &[]), 2);
+    expect_two_holders(Watched::start(Setup::Control, &[]), Campaign::start(1));
 }
