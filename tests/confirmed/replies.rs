@@ -26,10 +26,13 @@ fn without_a_replica_nobody_gets_the_lock() {
     let mut master = trio.client(0);
     let held = master.acquired("held", "alice", 30_000);
     trio.signal(&[1, 2], "STOP");
-    let asked = now();
-    let error = master.error_of("LOCK.ACQUIRE free bob 30000");
-    assert!(error.starts_with("NOREPLICAS ") && error.contains("you do not hold it"), "{error}");
-    assert!(asked.elapsed() < Duration::from_millis(1_900), "{:?}", asked.elapsed());
+    let mut bob = Waiter::asks(&trio.servers[0], "LOCK.ACQUIRE free bob 30000");
+    master.wait_for("redislock_withheld_replies", "2");
+    // The server must give up on the request of Bob before it ends this later and longer wait.
+    master.say("BLPOP nothing 1.9");
+    assert_eq!(master.info("redislock_unconfirmed_replies"), "1");
+    let error = bob.reply();
+    assert!(error.starts_with("-NOREPLICAS ") && error.contains("you do not hold it"), "{error}");
     eventually("the lock is free", || (!master.exists("free")).then_some(()));
     let error = master.error_of("LOCK.EXTEND held alice 60000");
     assert!(error.starts_with("NOREPLICAS ") && error.contains("old lease"), "{error}");

@@ -157,19 +157,28 @@ fn thousands_of_locks_go_to_their_next_waiters_without_a_pause() {
     assert_eq!(client.number("DBSIZE"), LOCKS);
 }
 
+/// Each lock needs 16 steps, and the locks become free one after the other. If each step waited for
+/// the server's periodic tasks, the last step would not come within [`patience`].
 #[test]
 fn thousands_of_readers_get_one_lock_without_a_pause() {
+    const LOCKS: i64 = 5;
     const READERS: i64 = 4_000;
     let server = Server::with(&["hz 1"]);
     let mut client = server.client();
-    client.acquired("k", "writer", 600_000);
     let mut readers = Wire::connect(server.port());
-    for_each_key(&mut readers, READERS, "LOCK.ACQUIRE k r{} 600000 SHARED QUEUE 600000");
-    let request = "LOCK.ACQUIRE k last 600000 SHARED BLOCK 0";
-    let mut last = Waiter::joins(&server, &mut client, request);
-    let start = now();
-    client.release("k", "writer");
-    // The server grants the lock to all readers without any further command from a client.
-    last.token();
-    assert!(start.elapsed() < Duration::from_secs(4), "it took {:?}", start.elapsed());
+    let mut pipeline = String::new();
+    for lock in 0..LOCKS {
+        client.acquired(&format!("k{lock}"), "writer", 600_000);
+        let request = format!("LOCK.ACQUIRE k{lock} r{{}} 600000 SHARED QUEUE 600000");
+        for_each_key(&mut readers, READERS, &request);
+        pipeline += &format!("LOCK.RELEASE k{lock} writer\r\n");
+        pipeline += &format!("LOCK.ACQUIRE k{lock} last 600000 SHARED BLOCK 0\r\n");
+    }
+    pipeline += "RPUSH done yes\r\n";
+    assert_eq!(client.info("redislock_queued"), (LOCKS * READERS).to_string());
+    let mut observer = Waiter::joins(&server, &mut client, "BLPOP done 0");
+    readers.send(pipeline.as_bytes()).expect("the server listens");
+    // No further request wakes the server.
+    assert_eq!(observer.reply(), "*2");
+    assert_eq!(client.info("redislock_queued"), "0", "the earlier readers come first");
 }
