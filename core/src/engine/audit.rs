@@ -51,6 +51,8 @@ impl Engine {
                 None => !matches!(reply, Reply::Refused(_)) || old == new,
                 Some(Unconfirmed::ExactLease) => old.token == new.token,
                 Some(Unconfirmed::Token | Unconfirmed::Mode) => old.until <= new.until,
+                // After SWAPDB, an owner can wait for its own lock. Its RELEASE then serves that wait.
+                Some(Unconfirmed::Release) if old.token != new.token => true,
                 Some(_) => old.token == new.token && old.until <= new.until,
             };
             assert!(is_true, "{reply:?} or {refusal:?} is false: {old:?} became {new:?}");
