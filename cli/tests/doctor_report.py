@@ -1,24 +1,15 @@
 """Reads the report of `redis-lock doctor`."""
 
 import json
-import tempfile
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
-import pytest
 from servers import Server
 from site_under_test import Site
 
-GOOD = ["appendonly yes", "tcp-keepalive 10", "maxclients 500", "redislock.max-waiters 400"]
+# A process title would hide the options from doctor.
+NO_TITLE = "set-proc-title no"
+GOOD = [NO_TITLE, "appendonly yes", "tcp-keepalive 10", "maxclients 500", "redislock.max-waiters 400"]
 CONFIRMED = [*GOOD, "appendonly no", "redislock.confirm-grants yes", "redislock.max-ttl-ms 3600000"]
-
-
-@pytest.fixture
-def tmp_path() -> Iterator[Path]:
-    """A long folder can be as long as the option `--loadmodule`, which doctor then cannot rule out."""
-    with tempfile.TemporaryDirectory() as folder:
-        yield Path(folder)
 
 
 def report(site: Site, arguments: str = "") -> list[Any]:
@@ -35,7 +26,7 @@ def faults(site: Site, arguments: str = "") -> dict[str, Any]:
 
 def mend(site: Site, fault: str, arguments: str = "") -> None:
     found = faults(site, arguments)
-    assert list(found) == [fault]
+    assert list(found) == ["SKIP grant"] * (fault == "FAIL acl") + [fault]
     site.server.call(*found[fault]["fix"].split())
     site.server.call("CONFIG", "REWRITE")
     assert faults(site, arguments) == {}

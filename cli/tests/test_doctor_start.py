@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from doctor_report import GOOD, faults, report
-from doctor_report import tmp_path as tmp_path
+from doctor_report import GOOD, NO_TITLE, faults, report
 from servers import MODULE, ROOT, eventually
 from site_under_test import Site
 
@@ -61,7 +60,7 @@ def restarts(site: Site, *options: str) -> bool:
     ],
 )
 def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
-    site.use().call("LOCK.ACQUIRE", "k", "owner", 60_000)
+    site.use(NO_TITLE).call("LOCK.ACQUIRE", "k", "owner", 60_000)
     site.server.call("SAVE")
     (site.folder / "more.conf").write_text(LINE)
     (site.folder / "link.so").symlink_to(MODULE)
@@ -81,11 +80,13 @@ def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
         f"{LINE}\nhz 20\nuser app on +LOCK.ACQUIRE -lock.info",
         f'  LoadModule\t"{MODULE}"\r',
         f"# {LINE}\n{LINE}\ninclude HERE/none*",
+        f"{LINE}\nredislock.confirm-grants unset",
         'loadmodule "HERE/\\xc3\\xa4 \\"/libredis_lock.so"',
         "loadmodule './ä \"/libredis_lock.so'\ndir HERE",
     ],
 )
 def test_an_edit_that_does_no_harm(site: Site, lines: str) -> None:
+    site.use(NO_TITLE)
     (site.folder / 'ä "').mkdir()
     (site.folder / 'ä "/libredis_lock.so').symlink_to(MODULE)
     replace(site, LINE, lines.replace("HERE", str(site.folder)))
@@ -95,6 +96,7 @@ def test_an_edit_that_does_no_harm(site: Site, lines: str) -> None:
 
 @pytest.mark.parametrize("patterns", ['""', '"seat:* order:*:pay"', r"""seat:* "\xff*" """])
 def test_the_patterns_of_the_figures_are_text(site: Site, patterns: str) -> None:
+    site.use(NO_TITLE)
     replace(site, LINE, f"{LINE}\nredislock.stats-patterns {patterns}")
     assert verdict(site)["level"] == "PASS"
     assert restarts(site)
@@ -104,6 +106,7 @@ def test_the_patterns_of_the_figures_are_text(site: Site, patterns: str) -> None
 
 
 def test_the_category_of_the_module(site: Site) -> None:
+    site.use(NO_TITLE)
     replace(site, LINE, f"{LINE}\nuser app on +@redislock")
     level = verdict(site)["level"]
     assert level == ("PASS" if restarts(site) else "FAIL")
@@ -121,11 +124,10 @@ def test_a_replaced_library(site: Site) -> None:
     assert not restarts(site)
 
 
-@pytest.mark.parametrize("source", ["include", "option", "option without a title"])
+@pytest.mark.parametrize("source", ["include", "option"])
 def test_config_rewrite_adds_a_second_line(site: Site, source: str) -> None:
     (site.folder / "more.conf").write_text(LINE * (source == "include"))
-    title = "set-proc-title " + ("no" if "title" in source else "yes")
-    site.use(f"include {site.folder}/*.conf", title, module=False)
+    site.use(f"include {site.folder}/*.conf", NO_TITLE, module=False)
     options = ["--loadmodule", MODULE] * (source != "include")
     assert restarts(site, *options)
     assert "can add a second line" in faults(site)["WARN loadmodule"]["text"]
@@ -134,25 +136,44 @@ def test_config_rewrite_adds_a_second_line(site: Site, source: str) -> None:
     assert not restarts(site, *options)
 
 
-def test_an_option_among_others_does_not_pass(site: Site) -> None:
-    site.use(module=False)
-    assert restarts(site, "--loadmodule", MODULE, "--hz", "20")
+@pytest.mark.parametrize("option", ["--loadmodule", "--dbfilename"])
+def test_hidden_options_are_not_guessed(site: Site, option: str) -> None:
+    """Both options have the same length, but only one of them breaks the next start."""
+    is_harmless = option == "--dbfilename"
+    site.use(module=is_harmless)
+    options = [option, "x" * len(MODULE) if is_harmless else MODULE]
+    assert restarts(site, *options)
+    if "redis.conf" in Path(f"/proc/{site.server.process.pid}/cmdline").read_text():
+        pytest.skip("a loader has started this server, so the title does not replace the arguments")
     site.server.call("CONFIG", "REWRITE")
-    assert verdict(site)["level"] in ("SKIP", "FAIL")
+    assert "hides its options" in faults(site)["SKIP loadmodule"]["text"]
+    assert restarts(site, *options) == is_harmless
+
+
+def test_another_module_with_the_same_file_name(site: Site) -> None:
+    (site.folder / "other").mkdir()
+    (site.folder / "module.so").symlink_to(MODULE)
+    site.shell(f"cc -shared -fPIC -o other/module.so {ROOT}/cli/tests/other_version.c")
+    line = f"loadmodule {site.folder}/module.so"
+    site.use(line, NO_TITLE, module=False)
+    replace(site, line, f"{line}\nloadmodule {site.folder}/other/module.so")
+    assert verdict(site)["level"] == "PASS"
 
 
 def test_a_file_that_the_server_has_started_with_passes_with_any_options(site: Site) -> None:
+    site.use("appendonly yes")
     written = (site.server.folder / "redis.conf").stat().st_ctime
     eventually("the file is older than the start", lambda: site.server.client.time()[0] > written + 3)
-    assert restarts(site, "--dbfilename", "long" * 50, "--appendonly", "yes")
-    assert verdict(site)["level"] == "PASS"
-    assert "FAIL saved" not in faults(site)
-    site.server.call("CONFIG", "SET", "redislock.max-ttl-ms", 60_000)
-    assert "FAIL saved" in faults(site)
+    for option, text in ("--maxmemory 200mb", "unless an option sets it"), ("--appendonly no", "loses the keys"):
+        assert restarts(site, *option.split())
+        assert verdict(site)["level"] == "PASS"
+        assert "WARN saved" not in faults(site)
+        site.server.call("CONFIG", "SET", "slowlog-max-len", 200)
+        assert text in faults(site)["WARN saved"]["text"]
 
 
 def test_the_steps_of_an_installation(site: Site) -> None:
-    site.use("tcp-keepalive 10", "maxclients 10000", module=False).call("CONFIG", "REWRITE")
+    site.use(NO_TITLE, "tcp-keepalive 10", "maxclients 10000", module=False).call("CONFIG", "REWRITE")
     with (site.server.folder / "redis.conf").open("a") as file:
         print(LINE, file=file)
     assert restarts(site)
@@ -163,7 +184,7 @@ def test_the_steps_of_an_installation(site: Site) -> None:
 
 
 def test_a_module_that_was_loaded_by_a_command(site: Site) -> None:
-    site.use("enable-module-command yes", module=False).call("MODULE", "LOAD", MODULE)
+    site.use(NO_TITLE, "enable-module-command yes", module=False).call("MODULE", "LOAD", MODULE)
     assert "lacks the module" in faults(site)["FAIL loadmodule"]["text"]
     site.server.call("CONFIG", "REWRITE")
     assert verdict(site)["level"] == "PASS"
@@ -180,19 +201,19 @@ def test_a_retired_module_may_lose_its_line_but_only_with_its_settings(site: Sit
 
 
 @pytest.mark.parametrize(
-    ("setting", "before", "after", "level"),
+    ("setting", "before", "after"),
     [
-        ("redislock.retire", "yes", "no", "FAIL"),
-        ("appendonly", "no", "yes", "FAIL"),
-        ("maxmemory-policy", "allkeys-lru", "noeviction", "FAIL"),
-        ("tcp-keepalive", "300", "10", "WARN"),
+        ("redislock.retire", "yes", "no"),
+        ("appendonly", "no", "yes"),
+        ("maxmemory-policy", "allkeys-lru", "noeviction"),
+        ("tcp-keepalive", "300", "10"),
     ],
 )
-def test_a_setting_that_a_restart_would_undo(site: Site, setting: str, before: str, after: str, level: str) -> None:
+def test_a_setting_that_a_restart_would_undo(site: Site, setting: str, before: str, after: str) -> None:
     site.server.call("CONFIG", "SET", setting, before)
     site.server.call("CONFIG", "REWRITE")
     site.server.call("CONFIG", "SET", setting, after)
-    assert f"changes {setting}" in faults(site)[f"{level} saved"]["text"]
+    assert f"changes {setting}" in faults(site)["WARN saved"]["text"]
 
 
 def test_a_start_that_loses_the_keys(site: Site) -> None:
@@ -201,7 +222,7 @@ def test_a_start_that_loses_the_keys(site: Site) -> None:
     replace(site, LINE, f"{LINE}\nappendonly yes")
     assert "loses the keys" in faults(site)["FAIL saved"]["text"]
     replace(site, "appendonly yes", f"dir {site.folder}")
-    assert "changes dir" in faults(site)["FAIL saved"]["text"]
+    assert "changes dir" in faults(site)["WARN saved"]["text"]
     replace(site, f"dir {site.folder}", "appendonly yes")
     assert restarts(site)
     assert site.server.client.dbsize() == 0
@@ -252,11 +273,11 @@ def test_an_included_file_that_has_gone(site: Site, name: str) -> None:
     for file in "aof.conf", "link":
         (folder / file).unlink()
     (folder / "link").symlink_to("empty")
-    assert "changes appendonly" in faults(site)["FAIL saved"]["text"]
+    assert "changes appendonly" in faults(site)["WARN saved"]["text"]
 
 
 def test_no_lock_is_written_into_files_that_the_next_start_reads_without_the_module(site: Site) -> None:
     site.use("appendonly yes", "enable-module-command yes", module=False)
     site.server.call("MODULE", "LOAD", MODULE)
-    assert "FAIL loadmodule" in faults(site)
+    assert "SKIP grant" in faults(site)
     assert restarts(site)

@@ -5,9 +5,9 @@ pub enum Level {
     /// The check does not apply to this server. The report leaves it out.
     Irrelevant,
     Pass,
-    /// The check could not be made.
+    /// doctor has not seen what the check needs.
     Skip,
-    /// Something can go wrong, but an operator may have chosen the risk.
+    /// Something can go wrong, but an operator may have chosen the risk. A guess is at most this.
     Warn,
     /// Locks do not work, a promise is broken, or the next start breaks something.
     Fail,

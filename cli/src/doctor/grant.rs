@@ -4,7 +4,7 @@ use super::access::{DEFAULT_KEY, no_reply, own_key, refusal, refused};
 use super::facts::Facts;
 use super::finding::{Finding, IRRELEVANT, Level, fail, pass, skip};
 use super::group::Group;
-use super::next_start::loadmodule;
+use super::next_start::may_lack_module;
 use crate::clock::now;
 use crate::server::Server;
 use redis_lock_client::redis::RedisResult;
@@ -13,18 +13,20 @@ const OWNER: &str = "doctor";
 const TTL_MS: &str = "1000";
 
 pub fn grant(facts: &Facts, group: &Group<'_>) -> Finding {
+    if !facts.is(group.master) {
+        return IRRELEVANT;
+    }
     let has_failed = |finding: &Option<Finding>| {
         finding.as_ref().is_some_and(|finding| finding.level == Level::Fail)
     };
-    // Other checks report these faults. A lock would harm a server that lacks the module, now or
-    // at its next start.
-    let may_be_harmed = |member: &Facts| member.module.is_none() || has_failed(&loadmodule(member));
+    // Other checks report these faults.
     let is_hopeless = group.has_unreachable_servers
-        || group.members.iter().any(may_be_harmed)
+        || group.members.iter().any(may_lack_module)
         || has_failed(&facts.access.writes)
         || has_failed(&facts.access.acl);
-    if is_hopeless || !facts.is(group.master) {
-        return IRRELEVANT;
+    if is_hopeless {
+        let cure = "see the checks connection, module, loadmodule, writes and acl";
+        return skip("no lock was tried, because it would fail or do harm", cure);
     }
     match Server::connect(&facts.host) {
         Ok(mut server) => try_lock(&mut server, group.key).unwrap_or_else(|it| no_reply(&it)),

@@ -9,8 +9,12 @@ use std::os::unix::fs::MetadataExt;
 /// The most bytes that doctor reads from a library, because the path can name an endless device.
 const MAX_LIBRARY: u64 = 256 << 20;
 
+/// Each version of the module has this setting, so its file has the name.
+const OWN_SETTING: &[u8] = b"max-ttl-ms";
+
 /// Checks the file of any module, because a server cannot start if one of these files is bad.
-pub fn check(config: &ConfigFile, path: &str) -> Result<(), Finding> {
+/// Returns whether the file is redis-lock.
+pub fn check(config: &ConfigFile, path: &str) -> Result<bool, Finding> {
     if !path.contains('/') {
         let text = format!("the server looks for {path} among the system's libraries");
         return Err(skip(text, "use an absolute path after loadmodule"));
@@ -32,7 +36,7 @@ pub fn check(config: &ConfigFile, path: &str) -> Result<(), Finding> {
     } else if mode & 0o111 == 0 {
         Err(fails(format!("{path} is not executable"), format!("chmod 755 {}", file.display())))
     } else {
-        Ok(())
+        Ok(contains(&bytes, OWN_SETTING))
     }
 }
 
@@ -48,7 +52,11 @@ fn is_whole_module(file: &[u8]) -> bool {
     let end = field(file, 0x28, 8).saturating_add(field(file, 0x3a, 2) * field(file, 0x3c, 2));
     file.starts_with(b"\x7fELF")
         && end.min(MAX_LIBRARY) <= file.len() as u64
-        && file.windows(ENTRY.len()).any(|it| it == ENTRY)
+        && contains(file, ENTRY)
+}
+
+fn contains(file: &[u8], text: &[u8]) -> bool {
+    file.windows(text.len()).any(|it| it == text)
 }
 
 fn is_for_another_processor(file: &[u8]) -> bool {

@@ -18,7 +18,7 @@ mod wait;
 
 use crate::address::{Address, Kind};
 use crate::clock::now;
-use crate::failure::{FAILED, NO_SERVER, Result};
+use crate::failure::{FAILED, Failure, NO_SERVER, Result};
 use crate::output::{Output, printable};
 use crate::server::find_masters;
 use facts::Facts;
@@ -66,14 +66,15 @@ const CHECKS: &[(&str, Check)] = &[
     ("clock", group::clock),
 ];
 
-/// Repeats the checks until none fails or `wait` is over, and prints the last report.
+/// Repeats the checks until none fails and each master has granted a lock, or until `wait` is over.
+/// Prints the last report.
 pub fn doctor(address: &Address, key: &str, wait: Duration, out: Output) -> Result<u8> {
     let progress = out.progress("asking the servers");
     let deadline = now().saturating_add(wait);
     let rows = loop {
         let report = check_all(address, key);
         let may_improve = match &report {
-            Ok(rows) => has_failed(rows),
+            Ok(rows) => has_failed(rows) || lacks_grant(rows),
             Err(failure) => failure.code == NO_SERVER,
         };
         let left = deadline.saturating_sub(now());
@@ -84,7 +85,17 @@ pub fn doctor(address: &Address, key: &str, wait: Duration, out: Output) -> Resu
     };
     drop(progress);
     print(&rows, out)?;
-    Ok(if has_failed(&rows) { FAILED } else { 0 })
+    if has_failed(&rows) {
+        Ok(FAILED)
+    } else if !wait.is_zero() && lacks_grant(&rows) {
+        Err(Failure::new(FAILED, "--wait needs a grant from each master; see the check grant"))
+    } else {
+        Ok(0)
+    }
+}
+
+fn lacks_grant(rows: &[Row]) -> bool {
+    rows.iter().any(|row| row.check == "grant" && row.finding.level != Level::Pass)
 }
 
 fn has_failed(rows: &[Row]) -> bool {
@@ -94,10 +105,10 @@ fn has_failed(rows: &[Row]) -> bool {
 fn check_all(address: &Address, key: &str) -> Result<Vec<Row>> {
     let has_sentinels = matches!(address.kind, Kind::Sentinel { .. });
     let is_majority = matches!(address.kind, Kind::Majority);
-    let mut survey = Survey { key, has_sentinels, missed: Vec::new() };
+    let mut survey = Survey { key, has_sentinels, rows: Vec::new() };
     let groups: Vec<_> = find_masters(address)?.iter().map(|host| survey.group(host)).collect();
     let all: Vec<_> = groups.iter().flatten().collect();
-    let mut rows = survey.missed;
+    let mut rows = survey.rows;
     let has_unreachable_servers = has_failed(&rows);
     for servers in &groups {
         for facts in servers {
