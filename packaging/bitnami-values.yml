@@ -1,4 +1,5 @@
-# Values for Bitnami's Redis chart, version 23: three servers with Sentinel and confirmed grants. See docs/KUBERNETES.md.
+# Values for Bitnami's Redis chart at the git tag redis/23.1.1: three servers with Sentinel and confirmed grants.
+# See docs/KUBERNETES.md.
 #
 # Set redislock.max-ttl-ms to your longest lease plus its cooldown. The servers refuse a longer lease.
 # Keep that line: without it, two failures at once can stop all locks for 24 hours.
@@ -11,8 +12,12 @@ commonConfiguration: |-
   save ""
   tcp-keepalive 10
 
+# Bitnami has moved the chart's images to bitnamilegacy. If your release runs a newer Redis, keep your images.
+image: {repository: bitnamilegacy/redis, tag: 8.2.1-debian-12-r0}
+
 sentinel:
   enabled: true
+  image: {repository: bitnamilegacy/redis-sentinel, tag: 8.2.1-debian-12-r0}
   downAfterMilliseconds: 3000
   failoverTimeout: 10000
   # The chart's own hook, and a pause. A master that stops holds back all writes until the sentinel in its pod names
@@ -24,10 +29,16 @@ sentinel:
 
 replica:
   replicaCount: 3 # with Sentinel, this number includes the master
+  pdb: {create: true, maxUnavailable: 1}
+  podAntiAffinityPreset: soft
   initContainers:
     - name: redis-lock
       image: registry.example/redis-lock:0.4.0 # the Debian variant, in your registry
-      command: [install, -m, "755", /usr/local/lib/redis-lock/libredis_lock.so, /usr/local/bin/redis-lock, /redis-lock/]
+      command: [install, -m, "755", -t, /redis-lock]
+      args:
+        - /usr/local/lib/redis-lock/libredis_lock.so
+        - /usr/local/bin/redis-lock
+        - /usr/local/share/redis-lock/monitoring/redislock.lua
       securityContext:
         runAsUser: 1001
         runAsNonRoot: true
@@ -37,4 +48,10 @@ replica:
         seccompProfile: {type: RuntimeDefault}
       volumeMounts: [{name: redis-lock, mountPath: /redis-lock}]
   extraVolumes: [{name: redis-lock, emptyDir: {}}]
+  extraVolumeMounts: [{name: redis-lock, mountPath: /redis-lock, readOnly: true}]
+
+# The exporter runs only with `enabled: true`.
+metrics:
+  image: {repository: bitnamilegacy/redis-exporter, tag: 1.76.0-debian-12-r0}
+  extraArgs: {script: /redis-lock/redislock.lua}
   extraVolumeMounts: [{name: redis-lock, mountPath: /redis-lock, readOnly: true}]

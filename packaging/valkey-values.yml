@@ -17,6 +17,15 @@ replica:
   replicas: 2 # this number does not include the master
   persistence: {size: 8Gi}
 
+podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: kubernetes.io/hostname
+          labelSelector: {matchLabels: {app.kubernetes.io/name: valkey}}
+
 auth:
   enabled: true
   usersExistingSecret: valkey-users
@@ -26,6 +35,7 @@ auth:
 # Clients reach a restarted master only after both probes have passed. The chart's own period is ten seconds.
 startupProbe: {periodSeconds: 1, failureThreshold: 300}
 # An update must not stop the next pod before a replica has connected, and the group has had a moment to settle.
+# A new password in the secret reaches all pods at once, but not their servers. So a refused password counts as ready.
 readinessProbe:
   enabled: true
   customProbe:
@@ -36,9 +46,9 @@ readinessProbe:
         - sh
         - -c
         - |
-          export REDISCLI_AUTH="$(cat /valkey-users/default)"
-          case "$(valkey-cli ROLE)" in
-            master*) ;;
+          password=$(cat /valkey-users/default) || exit 1
+          case "$(REDISCLI_AUTH="$password" valkey-cli ROLE 2>&1)" in
+            master* | *WRONGPASS*) ;;
             *connected*) sleep 3 ;;
             *) exit 1 ;;
           esac
@@ -46,7 +56,11 @@ readinessProbe:
 extraInitContainers:
   - name: redis-lock
     image: registry.example/redis-lock:0.4.0 # the Debian variant, in your registry
-    command: [install, -m, "755", /usr/local/lib/redis-lock/libredis_lock.so, /usr/local/bin/redis-lock, /redis-lock/]
+    command: [install, -m, "755", -t, /redis-lock]
+    args:
+      - /usr/local/lib/redis-lock/libredis_lock.so
+      - /usr/local/bin/redis-lock
+      - /usr/local/share/redis-lock/monitoring/redislock.lua
     securityContext:
       runAsUser: 1000
       runAsNonRoot: true
@@ -61,3 +75,14 @@ extraVolumes:
 extraVolumeMounts:
   - {name: redis-lock, mountPath: /redis-lock, readOnly: true}
   - {name: valkey-users, mountPath: /valkey-users, readOnly: true}
+
+# The exporter runs only with `enabled: true`.
+metrics:
+  exporter:
+    args: [--script=/redis-lock/redislock.lua]
+    extraVolumeMounts: [{name: redis-lock, mountPath: /redis-lock, readOnly: true}]
+    securityContext:
+      runAsNonRoot: true
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities: {drop: [ALL]}

@@ -1,6 +1,8 @@
-"""The rolling updates of docs/KUBERNETES.md: the lines of our values files, and the restarts of each chart."""
+"""The procedures of docs/KUBERNETES.md, with the lines of our values files and the restarts of each chart."""
 
 import re
+import shutil
+import subprocess
 import textwrap
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -62,16 +64,31 @@ class Release:
         pod.process.terminate()
         assert pod.process.wait(PATIENCE_S) == 0
 
-    def start(self, pod: Server) -> None:
-        """Starts a pod with its old volume, and waits as the chart's probes do."""
-        lines = ["bind 127.0.0.1", f"port {pod.port}", *server_lines(self.chart)]
+    def launch(self, pod: Server, *more_lines: str) -> None:
+        lines = ["bind 127.0.0.1", f"port {pod.port}", *server_lines(self.chart), *more_lines]
         if pod is not self.master:
             lines.append(f"replicaof 127.0.0.1 {self.master.port}")
         (pod.folder / "redis.conf").write_text("\n".join([*lines, ""]))
         assert pod.start()
-        eventually("the pod is ready", lambda: pod is self.master or pod.call("ROLE")[3] == "connected")
+
+    def start(self, pod: Server) -> None:
+        """Starts a pod with its old volume, and waits as the chart's probes do."""
+        self.launch(pod)
+        eventually("the pod is ready", lambda: self.is_ready(pod))
         # Both charts then let seconds pass. A failover before the group has settled could block a key.
         eventually("the group settles", self.has_settled)
+
+    def is_ready(self, pod: Server) -> bool:
+        return pod is self.master or pod.call("ROLE")[3] == "connected"
+
+    @contextmanager
+    def scaled_to_zero(self) -> Iterator[None]:
+        for pod in reversed(self.pods):
+            self.stop(pod)
+        yield
+        for pod in self.pods:
+            self.launch(pod)
+        eventually("all pods are ready", lambda: all(map(self.is_ready, self.pods)))
 
     def has_settled(self) -> bool:
         """Tells whether no server still remembers locks that it has dropped. A server may lack the module."""
@@ -79,6 +96,41 @@ class Release:
 
     def await_grant(self, key: str) -> None:
         eventually("a grant is confirmed", lambda: succeeds(self.master, "LOCK.ACQUIRE", key, "alice", LEASE_MS))
+
+
+class ReleaseWithSecret(Release):
+    """Valkey's chart with its secret, and with the readiness probe of our values."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, "valkey", server_lines("valkey"))
+        self.secret = site.folder / "default"
+        with self.scaled_to_zero():
+            self.secret.write_text("old")
+
+    def launch(self, pod: Server, *more_lines: str) -> None:
+        """Reads the secret once, as the chart's init container does."""
+        password = self.secret.read_text()
+        (pod.folder / "users.acl").write_text(f"user default on >{password} ~* &* +@all\n")
+        super().launch(pod, "aclfile users.acl", "masteruser default", f"masterauth {password}", *more_lines)
+        pod.client = redis.Redis("127.0.0.1", pod.port, password=password, decode_responses=True, protocol=3)
+
+    def run(self, script: str) -> subprocess.CompletedProcess[str]:
+        """Runs a script as in a pod. The variable PORT says in which one."""
+        script = script.replace("/valkey-users/", f"{self.secret.parent}/").replace("valkey-cli", "redis-cli -p $PORT")
+        return subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=PATIENCE_S)
+
+    def is_ready(self, pod: Server) -> bool:
+        values = (ROOT / "packaging/valkey-values.yml").read_text()
+        [probe] = re.findall(r"- \|\n((?: {10}.*\n)+)", values)
+        # In place of the probe's pause, `start` waits until the group has settled.
+        return self.run(f"PORT={pod.port}\nsleep() {{ :; }}\n{probe}").returncode == 0
+
+    def accept_password(self, login: str = "$(cat /valkey-users/default)") -> list[str]:
+        """Runs the page's loop for the password `new`, and returns the words of the replies."""
+        [loop] = re.findall(r"^for pod in .*?^done$", (ROOT / "docs/KUBERNETES.md").read_text(), re.M | re.S)
+        ports = " ".join(f"valkey-{number}) export PORT={pod.port} ;;" for number, pod in enumerate(self.pods))
+        kubectl = f'kubectl() {{ case $3 in {ports} esac; shift 4; "$@"; }}'
+        return self.run(f"new=new\n{kubectl}\n" + loop.replace("$(cat /valkey-users/default)", login)).stdout.split()
 
 
 @contextmanager
@@ -132,3 +184,78 @@ def test_a_release_with_data_gets_the_module_and_keeps_its_data(site: Site, char
 def test_new_servers_stop_locks_for_minutes_and_not_for_a_day(site: Site, chart: str) -> None:
     alone = site.use(*server_lines(chart), module=False)
     assert 0 < alone.client.info("redislock")["redislock_quarantine_left_ms"] <= 602_000
+
+
+def test_the_pages_change_of_the_password_costs_no_holder(site: Site) -> None:
+    release = ReleaseWithSecret(site)
+    release.await_grant("held")
+    assert release.accept_password() == ["OK"] * 9
+    release.secret.write_text("new")
+    # A drain can stop the master before the rollout does.
+    release.stop(release.master)
+    release.start(release.master)
+    release.await_grant("after the drain")
+    release.update()
+    release.await_grant("after the rollout")
+    assert release.master.call("LOCK.EXTEND", "held", "alice", LEASE_MS) == 1
+
+
+def test_a_new_password_in_the_secret_alone_leaves_the_pods_ready(site: Site) -> None:
+    release = ReleaseWithSecret(site)
+    release.secret.write_text("new")
+    assert all(map(release.is_ready, release.pods))
+
+    last = release.pods[2]
+    release.stop(last)
+    release.launch(last)
+    eventually("the master refuses the replica", lambda: "WRONGPASS" in (last.folder / "log").read_text())
+    assert not release.is_ready(last)
+    release.await_grant("while the rollout waits")
+
+    release.accept_password(login="old")
+    eventually("the rollout goes on", lambda: release.is_ready(last))
+    release.secret.unlink()
+    assert not release.is_ready(release.master)
+
+
+def restore(site: Site, count: int) -> tuple[Release, int]:
+    """Restores the first volumes from before Alice's grant, without redislock.complete. Also returns her token."""
+    release = Release(site, "valkey", server_lines("valkey"))
+    release.await_grant("first")
+    with release.scaled_to_zero():
+        for pod in release.pods:
+            shutil.copytree(pod.folder, pod.folder.with_suffix(".snapshot"))
+    release.await_grant("second")
+    token = release.master.call("LOCK.ACQUIRE", "held", "alice", 600_000)
+    with release.scaled_to_zero():
+        for pod in release.pods[:count]:
+            shutil.rmtree(pod.folder)
+            pod.folder.with_suffix(".snapshot").rename(pod.folder)
+            (pod.folder / "redislock.complete").unlink()
+    return release, token
+
+
+def test_a_holder_outlasts_the_restore_of_the_masters_volume(site: Site) -> None:
+    release, token = restore(site, 1)
+    release.await_grant("third")
+    assert release.master.call("LOCK.ACQUIRE", "held", "bob", LEASE_MS) is None
+    assert release.master.call("LOCK.FENCE", "held", token) == 1
+
+
+def test_the_master_waits_after_the_restore_of_two_volumes(site: Site) -> None:
+    release, _ = restore(site, 2)
+    eventually(
+        "it knows why", lambda: release.master.client.info("redislock")["redislock_doubt_reason"] == "new-server"
+    )
+    assert release.master.client.info("redislock")["redislock_quarantine_left_ms"] > 500_000
+    assert not succeeds(release.master, "LOCK.ACQUIRE", "held", "bob", LEASE_MS)
+    # Early in a doubt, a request still waits for a replica, and then gets NOREPLICAS.
+    with pytest.raises(redis.ResponseError, match=r"QUARANTINE|NOREPLICAS"):
+        release.master.call("LOCK.ACQUIRE", "free", "bob", LEASE_MS)
+
+
+def test_three_restored_volumes_forget_a_lease_so_the_operator_must_wait(site: Site) -> None:
+    release, token = restore(site, 3)
+    release.await_grant("third")
+    assert release.master.call("LOCK.ACQUIRE", "held", "bob", LEASE_MS) > token
+    assert release.master.call("LOCK.FENCE", "held", token) == 0
