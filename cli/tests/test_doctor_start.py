@@ -80,7 +80,6 @@ def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
         f"{LINE}\nhz 20\nuser app on +LOCK.ACQUIRE -lock.info",
         f'  LoadModule\t"{MODULE}"\r',
         f"# {LINE}\n{LINE}\ninclude HERE/none*",
-        f"{LINE}\nredislock.confirm-grants unset",
         'loadmodule "HERE/\\xc3\\xa4 \\"/libredis_lock.so"',
         "loadmodule './ä \"/libredis_lock.so'\ndir HERE",
     ],

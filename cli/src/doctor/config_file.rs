@@ -5,8 +5,6 @@ use super::finding::{Finding, fail, skip};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-pub const CONFIRM_GRANTS: &str = "redislock.confirm-grants";
-
 /// Deeper nesting is taken to mean that files include each other in a cycle.
 const MAX_DEPTH: usize = 16;
 
@@ -108,7 +106,6 @@ impl ConfigFile {
             }),
             "maxmemory" => values.next_back().map(|size| bytes(&size).unwrap_or(size)),
             "replicaof" => values.next_back().filter(|master| master != "no one"),
-            CONFIRM_GRANTS => values.next_back().filter(|value| value != "unset"),
             _ => values.next_back(),
         }
     }
