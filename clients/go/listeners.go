@@ -37,6 +37,12 @@ func (ls *listeners) isEmpty() bool {
 	return len(ls.byOwner) == 0
 }
 
+func (ls *listeners) of(owner string) []*request {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return slices.Clone(ls.byOwner[owner])
+}
+
 func (ls *listeners) wake(owner string) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

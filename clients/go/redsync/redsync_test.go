@@ -181,7 +181,7 @@ func TestAMissingModuleIsNamed(t *testing.T) {
 	plain := startProcess(t).Client
 	for _, pool := range []pools.Pool{goredis.NewPool(plain), direct.NewPool(plain)} {
 		err := redsync.New(pool).NewMutex("key").TryLock()
-		if err == nil || !strings.Contains(err.Error(), "this server has not loaded redis-lock") {
+		if err == nil || !strings.Contains(err.Error(), "this server has not loaded redis-lock; add `loadmodule") {
 			t.Error(err)
 		}
 	}

@@ -178,7 +178,8 @@ func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
 		return 0, fmt.Errorf("this server needs a pool of redis-lock's package redsync/goredis: %w", err)
 	case strings.HasPrefix(err.Error(), "ERR unknown command"),
 		strings.Contains(err.Error(), "command called from script"): // Redis and Valkey begin the text differently.
-		return 0, fmt.Errorf("this server has not loaded redis-lock: %w", err)
+		return 0, fmt.Errorf("this server has not loaded redis-lock; add `loadmodule /path/to/libredis_lock.so` to its "+
+			"redis.conf. Tests need a real server too, because a mock of Redis cannot load a module: %w", err)
 	}
 	return 0, err
 }

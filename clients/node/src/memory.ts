@@ -39,12 +39,16 @@ class MemoryServer implements Driver {
     for (const rival of this.rivalsOf(entry)) if (!rival.token) this.notify(rival.owner);
   }
 
+  expire(): void {
+    for (const entry of this.entries) if (entry.until <= now()) this.remove(entry);
+  }
+
   private rivalsOf({ keys }: Entry): Entry[] {
     return this.entries.filter((other) => other.keys.some((key) => keys.includes(key)));
   }
 
   private answer([name = '', ...args]: string[]): unknown {
-    for (const entry of this.entries) if (entry.until <= now()) this.remove(entry);
+    this.expire();
     if (name === 'ping') return 'PONG';
     if (name === 'LOCK.GUARD') {
       if (!this.holderOf(String(args[0]), Number(args[1]))) throw new Error('STALE the token is not live');
@@ -97,6 +101,7 @@ export class MemoryLocks extends DriverLocks {
 
   /** Takes the lock from all its holders, as DEL does. Returns whether it was held. */
   lose(key: string): boolean {
+    this.server.expire();
     const holds = this.server.entries.filter(({ keys, token }) => token && keys.includes(key));
     for (const listener of [...this.router.listeners.all]) {
       const isHolder = listener.keys.includes(key) && holds.some(({ owner }) => owner === listener.owner.name);

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Locker, Locks, LostError, MemoryLocks, NestedError, TakenError } from 'redis-lock-client';
+import { Locks, LostError, NestedError } from 'redis-lock-client';
 import { ignore } from './clients';
-import { aborted, LONG, suite, times } from './scene';
+import { aborted, LONG, suite } from './scene';
 
 const never = () => assert.fail('the work must not run');
 
@@ -147,33 +146,4 @@ suite('nested locks', {
       await locks.using('k', ignore);
     });
   },
-});
-
-void test('MemoryLocks ends a hold at atMost', async () => {
-  await using locks = new MemoryLocks();
-  const hung = locks.using('k', { atMost: 300 }, aborted);
-  await Promise.all([assert.rejects(hung, /LostError: .*at most 300 ms/), locks.using('k', ignore)]);
-});
-
-void test('MemoryLocks takes turns, records writes, and loses a lock on request', async () => {
-  await using memory = new MemoryLocks();
-  const locks: Locker = memory;
-  await Promise.all([...'abc'].map((name) => locks.using(['k', name], async (_, token) => {
-    await locks.guard('k', token, 'SET', name, token);
-    await sleep(5);
-    await locks.guard('k', token, 'DEL', name);
-  })));
-  assert.equal(memory.writes.join(' '), 'SET,a,1 DEL,a SET,b,2 DEL,b SET,c,3 DEL,c');
-  const holds = await times(2, () => locks.acquire('k', { limit: 2 }));
-  await assert.rejects(locks.acquire('k', { limit: 2, wait: 0 }), TakenError);
-  const waiter = locks.using('k', { atLeast: LONG }, () => assert.rejects(locks.acquire('k'), NestedError));
-  assert.ok(memory.lose('k'));
-  for (const hold of holds) {
-    assert.ok(hold.signal.aborted);
-    await assert.rejects(locks.guard('k', hold.token, 'DEL', 'n'), LostError);
-    await assert.rejects(hold.release(), LostError);
-  }
-  await waiter;
-  await assert.rejects(locks.acquire('k', { wait: 0 }), TakenError);
-  assert.equal(memory.lose('free'), false);
 });

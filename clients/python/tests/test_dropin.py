@@ -167,7 +167,7 @@ def test_confirmed_grants(server: Server) -> None:
 def test_wrong_server_or_client(setup: Single) -> None:
     assert not redislock.Lock(setup.start("redislock.quarantine yes").client, "k").acquire(blocking=False)
     setup.module = None
-    with pytest.raises(redislock.LockError, match="has not loaded redis-lock"):
+    with pytest.raises(redislock.LockError, match=r"has not loaded redis-lock; add `loadmodule.*need a real server"):
         redislock.Lock(setup.start().client, "k").acquire()
     with pytest.raises(TypeError, match="AsyncLocks"):
         redislock.Lock(redis.asyncio.Redis(), "k")

@@ -110,8 +110,6 @@ def test_in_memory() -> None:
         raise OSError
     assert isinstance(caught.value.__cause__, OSError)
     assert memory.guarded == [("SET", "data", 1)]
-    with pytest.raises(KeyError, match="nobody holds"):
-        memory.lose("k")
 
 
 def test_decorator(server: Server) -> None:

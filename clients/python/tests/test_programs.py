@@ -56,6 +56,10 @@ def test_readme(server: Server, number: int) -> None:
     assert server.call("GET", "seat:42:guest") == "alice"
 
 
+def test_the_test_in_the_readme() -> None:
+    python("-c", snippet(ROOT / "clients/python/README.md", "## Test your code"))
+
+
 def test_recipe_charges_once(server: Server) -> None:
     names: dict[str, Any] = {"charge": (charge := Mock(return_value="receipt"))}
     exec(snippet(RECIPES, "## Charge a customer once"), names)

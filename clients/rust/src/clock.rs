@@ -4,7 +4,6 @@
 //! The clock of [`tokio::time`] stops while the machine is suspended, so this crate uses it only
 //! for timers.
 
-use rustix::time::{ClockId, clock_gettime};
 use std::ops::Add;
 use std::time::Duration;
 
@@ -12,20 +11,35 @@ use std::time::Duration;
 /// suspended machine resumes.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const CLOCK: ClockId = ClockId::Boottime;
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-const CLOCK: ClockId = ClockId::Monotonic;
+#[cfg(unix)]
+fn read_clock() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    const CLOCK: ClockId = ClockId::Boottime;
+    // On macOS, this clock keeps running while the machine sleeps.
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    let now = clock_gettime(CLOCK);
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
 
-/// The time since the machine booted.
+/// On Windows, `Instant` reads the performance counter, which includes the time of a sleep.
+#[cfg(windows)]
+fn read_clock() -> Duration {
+    use std::sync::LazyLock;
+    use std::time::Instant;
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
+}
+
+/// The time since the machine booted. On Windows, it counts from the first use of this clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct BootTime(pub Duration);
 
 impl BootTime {
     /// Returns the current time.
     pub fn now() -> Self {
-        let now = clock_gettime(CLOCK);
-        Self(Duration::new(now.tv_sec as u64, now.tv_nsec as u32))
+        Self(read_clock())
     }
 
     /// Returns the time from now until `self`, or zero if `self` has passed.

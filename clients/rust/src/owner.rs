@@ -5,8 +5,12 @@ use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
+#[cfg(unix)]
 static HOST: LazyLock<String> =
     LazyLock::new(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
+
+#[cfg(windows)]
+static HOST: LazyLock<String> = LazyLock::new(|| std::env::var("COMPUTERNAME").unwrap_or_default());
 
 static PROGRAM: LazyLock<String> = LazyLock::new(|| {
     let program = std::env::args_os().next().unwrap_or_default();

@@ -8,6 +8,7 @@ use crate::cluster::{ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
 use crate::error::{Error, ErrorKind};
 use crate::master::{Lane, LazyConnection, Master};
+use crate::memory;
 use crate::mutex::lock;
 use crate::slot::{Slot, slot_of};
 use redis::{Cmd, ConnectionInfo, Value};
@@ -33,6 +34,7 @@ pub(crate) enum Topology {
     #[cfg_attr(not(feature = "cluster"), allow(dead_code))]
     Cluster,
     Quorum,
+    Memory(Arc<memory::Server>),
     #[cfg(feature = "connection-manager")]
     Manager(redis::aio::ConnectionManager),
 }
@@ -97,6 +99,10 @@ impl Router {
         matches!(self.topology, Topology::Quorum)
     }
 
+    pub fn memory(&self) -> Option<&memory::Server> {
+        if let Topology::Memory(server) = &self.topology { Some(server) } else { None }
+    }
+
     /// Returns whether the client has only the connection of a manager, which passes on no messages.
     pub fn is_managed(&self) -> bool {
         #[cfg(feature = "connection-manager")]
@@ -127,6 +133,9 @@ impl Router {
         route: Route<'_>,
         command: &Cmd,
     ) -> Result<(Value, Option<Arc<Master>>), Error> {
+        if let Some(server) = self.memory() {
+            return Ok((server.answer(command)?, None));
+        }
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
             let reply = command.query_async(&mut manager.clone()).await;

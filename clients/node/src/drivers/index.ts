@@ -8,6 +8,8 @@ export interface RedisClient {
   sendCommand(...args: never[]): unknown;
 }
 
+const FOR_TESTS = 'In unit tests, use MemoryLocks instead of a mock of Redis';
+
 /** All `Locks` of a client share its driver, so that the client gets its listeners only once. */
 const drivers = new WeakMap<RedisClient, Driver>();
 
@@ -22,11 +24,13 @@ function newDriver(client: RedisClient): Driver {
     if ('status' in client && 'isCluster' in client) return ioredisDriver(client as unknown as IoRedis);
     if ('isOpen' in client && 'destroy' in client) return nodeRedisDriver(client as unknown as NodeRedis);
     if ('status' in client || 'isOpen' in client) {
-      throw new TypeError('Locks needs version 5 or newer of ioredis or node-redis. For tests, use MemoryLocks');
+      throw new TypeError(`Locks needs version 5 or newer of ioredis or node-redis. ${FOR_TESTS}`);
     }
   }
   if (typeof client === 'object' && client !== null && 'getMasterNode' in client) {
     throw new TypeError('with Sentinel, Locks needs version 6 or newer of node-redis');
   }
-  throw new TypeError('Locks needs one client of ioredis or node-redis, and not an array, a pool or a promise');
+  throw new TypeError(
+    `Locks needs one client of ioredis or node-redis, and not an array, a pool or a promise. ${FOR_TESTS}`,
+  );
 }

@@ -15,7 +15,7 @@ from ._caller import BaseLocks
 from ._client import REPLY_TIMEOUT, library_of
 from ._clock import now
 from ._connection import Call
-from ._errors import LockError, code, explain, is_temporary, lacks_module
+from ._errors import NO_MODULE, LockError, code, is_temporary, lacks_module
 from ._lease import GONE, POLL
 from ._options import Settings, milliseconds
 from ._request import Request
@@ -99,7 +99,8 @@ class _Commands:
             if code(error) in ("NOREPLICAS", "QUARANTINE", "UNBLOCKED", "WRONGTYPE"):
                 return False
             if lacks_module(error):
-                raise explain(error, self.name) from error
+                tests = "Tests need a real server too, because a mock of Redis cannot load a module"
+                raise LockError(f"{NO_MODULE}. {tests}") from error
             raise
         request = granted and extender and extender.keep(self.name, owner, granted, asked)
         if not granted or (extender and not request):

@@ -10,6 +10,7 @@ mod errors;
 mod losing;
 #[cfg(feature = "connection-manager")]
 mod manager;
+mod memory;
 mod nested;
 mod nodes;
 mod quorum;

@@ -122,8 +122,11 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
     /** Turns the error into an exception of this package. */
     LockException explain(String label) {
         String text = label + ": " + text();
-        if (is("ERR unknown command"))
-            return new LockException(label + ": this server has not loaded redis-lock", error);
+        if (is("ERR unknown command")) {
+            String advice = "add `loadmodule /path/to/libredis_lock.so` to its redis.conf."
+                    + " Tests need a real server too, because a mock of Redis cannot load a module";
+            return new LockException(label + ": this server has not loaded redis-lock; " + advice, error);
+        }
         if (is("WRONGTYPE")) return new LockTakenException(label + ": held by a client of another kind", error);
         if (is("QUARANTINE")) return new QuarantineException(text, error);
         return is("DEADLOCK") ? new DeadlockException(text, error) : new LockException(text, error);

@@ -1,0 +1,83 @@
+"""The rules of "Unit tests" in clients/README.md. TypeScript, Go and Rust test the same list."""
+
+import asyncio
+
+import pytest
+from conftest import LONG
+from setups import Single
+
+from redislock import AsyncMemoryLocks, Block, LockError, LockLost, Locks, LockTaken, MemoryLocks
+
+
+async def test_waiters_are_served_in_order() -> None:
+    async def token_of(*, shared: bool) -> int:
+        async with locks.lock("k", shared=shared) as hold:
+            return hold.token
+
+    locks = AsyncMemoryLocks(ttl=LONG, wait=60)
+    first = await locks.acquire("k", shared=True)
+    writer = asyncio.create_task(token_of(shared=False))
+    for _ in range(100):
+        await asyncio.sleep(0)
+    with pytest.raises(LockTaken):
+        await locks.acquire("k", shared=True, wait=0)
+    reader = asyncio.create_task(token_of(shared=True))
+    await first.release()
+    assert [first.token, await writer, await reader] == [1, 2, 3]
+
+
+def test_keys_shared_holders_and_limits() -> None:
+    locks = MemoryLocks(ttl=LONG, wait=0)
+    locks.acquire("a", "b")
+    with pytest.raises(LockTaken):
+        locks.acquire("c", "b", wait=0.02)
+    locks.acquire("c")
+    MemoryLocks(wait=0).acquire("a").release()
+    for _ in range(3):
+        locks.acquire("shared", shared=True)
+    with pytest.raises(LockTaken):
+        locks.acquire("shared")
+    for _ in range(2):
+        locks.acquire("two", limit=2)
+    with pytest.raises(LockTaken):
+        locks.acquire("two", limit=2)
+
+
+def test_at_least_and_at_most() -> None:
+    locks = MemoryLocks(wait=60)
+    locks.acquire("job", at_least=LONG).release()
+    with pytest.raises(LockTaken):
+        locks.acquire("job", wait=0)
+    hung = locks.acquire("k", at_most=1)
+    locks.acquire("k").release()
+    with pytest.raises(LockLost, match="at most 1 s"):
+        hung.check()
+
+
+def test_lose_tells_all_holders_at_once_and_frees_the_key() -> None:
+    locks = MemoryLocks(ttl=LONG, wait=0)
+    assert locks.lose("k") is False
+    holds = [locks.acquire("k", limit=2) for _ in range(2)]
+    assert locks.lose("k") is True
+    assert all(hold.wait_lost(0) for hold in holds)
+    locks.acquire("k")
+    for hold in holds:
+        with pytest.raises(LockLost):
+            hold.release()
+
+
+def test_guard_records_writes_until_the_loss() -> None:
+    locks = MemoryLocks(ttl=LONG)
+    block: Block = locks.lock("k")
+    with pytest.raises(LockLost), block as hold:  # noqa: PT012
+        assert hold.guard("SET", b"n", 1) == b"OK"
+        locks.lose("k")
+        hold.guard("DEL", "n")
+    assert locks.writes == [["SET", "n", "1"]]
+    assert locks.guarded == [("SET", b"n", 1)]
+
+
+def test_a_server_without_the_module_is_told_of_memory_locks(setup: Single) -> None:
+    setup.module = None
+    with pytest.raises(LockError, match="or use MemoryLocks in unit tests"):
+        Locks(setup.start().client).acquire("k")

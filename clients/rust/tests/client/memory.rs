@@ -1,0 +1,103 @@
+//! Tests the rules of "Unit tests" in clients/README.md. Python, TypeScript and Go test the same
+//! list.
+
+use super::{LONG, SECOND, WAIT, kind_of};
+use redis_lock_client::{Client, Error, ErrorKind, Guard, Lock, MemoryLocks};
+
+async fn take(lock: Lock) -> Guard {
+    lock.try_acquire().await.expect("a free lock")
+}
+
+async fn expect_taken(lock: Lock) {
+    assert_eq!(kind_of(lock.try_acquire().await), Some(ErrorKind::NotAcquired));
+}
+
+async fn token_of(lock: Lock) -> i64 {
+    lock.wait(WAIT).run(async |hold| Ok::<_, Error>(hold.token().get())).await.expect("a grant")
+}
+
+#[tokio::test]
+async fn waiters_are_served_in_order() {
+    let locks: Client = MemoryLocks::new().client();
+    let first = take(locks.lock("k").shared()).await;
+    assert_eq!(first.token().get(), 1);
+    let writer = tokio::spawn(token_of(locks.lock("k")));
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+    expect_taken(locks.lock("k").shared()).await;
+    let reader = tokio::spawn(token_of(locks.lock("k").shared()));
+    drop(first);
+    assert_eq!((writer.await.ok(), reader.await.ok()), (Some(2), Some(3)));
+}
+
+#[tokio::test]
+async fn keys_shared_holders_and_limits() {
+    let locks = MemoryLocks::new();
+    let mut holds = vec![take(locks.locks(["a", "b"])).await];
+    let late = locks.locks(["c", "b"]).wait(SECOND / 50).acquire().await;
+    assert_eq!(kind_of(late), Some(ErrorKind::NotAcquired));
+    holds.push(take(locks.lock("c")).await);
+    holds.push(take(MemoryLocks::new().lock("a")).await);
+    for _ in 0..3 {
+        holds.push(take(locks.lock("shared").shared()).await);
+    }
+    expect_taken(locks.lock("shared")).await;
+    for _ in 0..2 {
+        holds.push(take(locks.lock("two").limit(2)).await);
+    }
+    expect_taken(locks.lock("two").limit(2)).await;
+}
+
+#[tokio::test]
+async fn at_least_and_at_most() {
+    let locks = MemoryLocks::new();
+    token_of(locks.lock("job").at_least(LONG)).await;
+    expect_taken(locks.lock("job")).await;
+    let session = take(locks.lock("session").session()).await;
+    let hung = take(locks.lock("k").at_most(SECOND)).await;
+    token_of(locks.lock("k")).await;
+    assert!(hung.lost().await.to_string().contains("at most 1s"));
+    assert!(!session.is_lost());
+}
+
+#[tokio::test]
+async fn lose_tells_all_holders_at_once_and_frees_the_key() {
+    let locks = MemoryLocks::new();
+    assert!(!locks.lose("k"));
+    let holds = [take(locks.lock("k").limit(2)).await, take(locks.lock("k").limit(2)).await];
+    assert!(locks.lose("k"));
+    assert!(holds.iter().all(|hold| hold.is_lost()));
+    let _next = take(locks.lock("k")).await;
+    for hold in holds {
+        assert_eq!(kind_of(hold.release().await), Some(ErrorKind::Lost));
+    }
+}
+
+#[tokio::test]
+async fn guard_records_writes_until_the_loss() {
+    let locks = MemoryLocks::new();
+    let hold = take(locks.lock("k")).await;
+    let reply: String = hold.guard(&redis::Cmd::set(b"n", 1)).await.expect("a held lock");
+    assert_eq!(reply, "OK");
+    locks.lose("k");
+    assert_eq!(kind_of(hold.guard::<()>(&redis::Cmd::del("n")).await), Some(ErrorKind::Lost));
+    assert_eq!(locks.writes(), [["SET", "n", "1"]]);
+}
+
+#[tokio::test]
+async fn a_lost_lock_writes_nothing() {
+    let locks = redis_lock_client::MemoryLocks::new();
+    let seat = locks.lock("seat:42").acquire().await.expect("a free lock");
+    locks.lose("seat:42");
+    assert!(seat.guard::<()>(&redis::Cmd::set("seat:42:guest", "alice")).await.is_err());
+    assert!(locks.writes().is_empty());
+}
+
+#[test]
+fn the_test_in_the_readme_is_in_this_file() {
+    let page = include_str!("../../README.md");
+    let (_, section) = page.split_once("## Test your code").expect("the section");
+    let example = section.split("```").nth(1).and_then(|block| block.strip_prefix("rust"));
+    assert!(include_str!("memory.rs").contains(example.expect("an example")));
+}
