@@ -25,7 +25,7 @@ impl Columns {
     }
 
     /// Returns the lines of the header, and then those of each row. A cell of the last column that
-    /// is wider than its heading can reach beyond `total`.
+    /// would reach beyond `total` is cut, and ends with an ellipsis.
     pub fn lines(&self, total: usize) -> Vec<Vec<String>> {
         let widths = self.widths(total);
         let pad = |(cell, room): (&String, &usize)| {
@@ -35,7 +35,7 @@ impl Columns {
             let mut lines = wrap(&cells[KEY], widths[KEY]);
             let first: String =
                 [&lines[0]].into_iter().chain(&cells[1..]).zip(&widths).map(pad).collect();
-            first.trim_end().clone_into(&mut lines[0]);
+            lines[0] = cut(first.trim_end(), total);
             lines
         };
         self.rows.iter().map(lines).collect()
@@ -67,6 +67,13 @@ impl Columns {
 
 fn width(text: &str) -> usize {
     Span::raw(text).width()
+}
+
+fn cut(text: &str, columns: usize) -> String {
+    if width(text) <= columns {
+        return text.to_owned();
+    }
+    format!("{}…", wrap(text, columns.saturating_sub(1))[0])
 }
 
 /// Breaks a text at any character, because keys have no words.

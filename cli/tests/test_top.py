@@ -31,6 +31,14 @@ def test_top_shows_long_keys_whole(site: Site, terminal: Terminal) -> None:
     assert "".join(row.split()[0] for row in rows if row) == "".join(keys)
 
 
+def test_top_marks_an_owner_that_it_cuts(site: Site, terminal: Terminal) -> None:
+    site.server.call("LOCK.ACQUIRE", "long", "web-3:4711:checkout:" + "7c1e" * 9, 600_000)
+    site.server.call("LOCK.ACQUIRE", "short", "alice", 600_000)
+    start_top(site, terminal)
+    long, short = terminal.screen().splitlines()[3:5]
+    assert (len(long), long[-1], short.split()[-1]) == (80, "…", "alice")
+
+
 def test_top_shows_a_quarantine_while_it_lasts(site: Site, terminal: Terminal) -> None:
     site.server.kill()
     assert site.server.start("--redislock.quarantine", "yes")

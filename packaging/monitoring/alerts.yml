@@ -22,15 +22,18 @@ groups:
         for: 10m
         annotations:
           summary: "No replica of {{ $labels.instance }} confirms locks in time"
-      # The first half watches each family, and the second half each server that exports no families. Both count the waiters
-      # with BLOCK and with QUEUE. A holder that extends its lease is alive, like a leader with standbys. A replica can have
-      # queues, but counts neither grants nor extensions.
+      # The first part finds a family in which nothing moves. The second part finds one lock that has not changed hands for ten
+      # minutes, although its holder may extend the lease. It bridges gaps between waiters that time out, and leaves out leaders,
+      # whose standbys wait for ever: add the families of yours to `family!~`. The third part watches each server that exports no
+      # families. All count the waiters with BLOCK and with QUEUE. A replica can have queues, but counts no grants or extensions.
       - alert: RedisLockNoHandOver
         expr: >
           (
             redis_script_values{key="lockstats_waiters"} > 0
             unless ignoring (key) increase(redis_script_values{key="lockstats_waited"}[10m]) > 0
             unless ignoring (key) increase(redis_script_values{key="lockstats_extensions"}[10m]) > 0
+          ) or ignoring (key) (
+            max_over_time(redis_script_values{key="lockstats_blocking_hold_us", family!~"(.*[^a-z])?leader([^a-z].*)?"}[5m]) > 600e6
           ) or (
             redis_script_values{key="redislock_longest_queue"} > 0
             unless on (instance) redis_script_values{key="lockstats_waiters"}
@@ -42,8 +45,8 @@ groups:
         annotations:
           summary: >-
             Clients of {{ $labels.instance }} have waited
-            {{ if eq $labels.key "lockstats_waiters" }}for "{{ $labels.family }}" in database {{ $labels.db }} {{ end -}}
-            for ten minutes without a hand-over or an extension
+            {{ if $labels.db }}for "{{ $labels.family }}" in database {{ $labels.db }} {{ end -}}
+            for ten minutes without a hand-over
       - alert: RedisLockQueueGrows
         expr: >
           redis_script_values{key="redislock_longest_queue"} > 100

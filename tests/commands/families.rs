@@ -87,7 +87,43 @@ fn a_new_master_begins_with_its_holders_and_waiters() {
     new.say("REPLICAOF NO ONE");
     let columns = ["holders", "waiters", "grants", "holds"];
     assert_eq!(columns.map(|name| integer(&only_row(&mut new), name)), [1, 1, 0, 0]);
+    assert!(integer(&only_row(&mut new), "blocking-hold-us") > 0);
     new.release("seat:1", "alice");
     new.acquired("seat:1", "bob", 600_000);
     assert_eq!(columns.map(|name| integer(&only_row(&mut new), name)), [1, 0, 1, 1]);
+}
+
+#[test]
+fn only_the_newest_hold_of_a_lock_with_waiters_is_blocking() {
+    let server = Server::start();
+    let mut client = server.client();
+    client.say("LOCK.ACQUIRE pool:1 old 600000 LIMIT 2");
+    client.acquired("pool:2", "unwanted", 600_000);
+    let age = eventually("both holds have an age", || {
+        Some(integer(&only_row(&mut client), "longest-hold-us")).filter(|us| *us > 20_000)
+    });
+    assert_eq!(integer(&only_row(&mut client), "blocking-hold-us"), 0);
+    client.say("LOCK.ACQUIRE pool:1 first 600000 LIMIT 2");
+    client.say("LOCK.ACQUIRE pool:1 second 600000 LIMIT 2 QUEUE 600000");
+    client.say("LOCK.ACQUIRE pool:1 third 600000 LIMIT 2 QUEUE 600000");
+    client.release("pool:1", "first");
+    let blocking = integer(&only_row(&mut client), "blocking-hold-us");
+    let longest = integer(&only_row(&mut client), "longest-hold-us");
+    assert!(0 < blocking && blocking + age <= longest, "{blocking} + {age}, {longest}");
+}
+
+#[test]
+fn info_says_why_the_figures_began() {
+    let master = Server::start();
+    let mut client = master.client();
+    assert_eq!(client.info("redislock_stats_since"), "start");
+    client.say("LOCK.STATS RESET");
+    assert_eq!(client.info("redislock_stats_since"), "reset");
+    client.say("CONFIG SET redislock.stats-patterns a");
+    assert_eq!(client.info("redislock_stats_since"), "patterns");
+    let replica = replica_of(&master, &[]);
+    let mut client = replica.client();
+    assert_eq!(client.info("redislock_stats_since"), "none");
+    client.say("REPLICAOF NO ONE");
+    assert_eq!(client.info("redislock_stats_since"), "promotion");
 }

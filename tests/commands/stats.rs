@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 36] = [
+const FIELDS: [&str; 38] = [
     "locks",
     "waiters",
     "queued",
@@ -40,6 +40,8 @@ const FIELDS: [&str; 36] = [
     "group",
     "doubt_reason",
     "server_tested",
+    "stats_since",
+    "stats_period_ms",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

@@ -115,10 +115,39 @@ tests:
         exp_alerts:
           - exp_labels: {instance: busy, key: lockstats_waiters, family: report, db: 0}
             exp_annotations:
-              summary: Clients of busy have waited for "report" in database 0 for ten minutes without a hand-over or an extension
+              summary: Clients of busy have waited for "report" in database 0 for ten minutes without a hand-over
           - exp_labels: {instance: still, key: lockstats_waiters, family: 'job:*', db: 2}
             exp_annotations:
-              summary: Clients of still have waited for "job:*" in database 2 for ten minutes without a hand-over or an extension
+              summary: Clients of still have waited for "job:*" in database 2 for ten minutes without a hand-over
           - exp_labels: {instance: unsplit, key: redislock_longest_queue}
             exp_annotations:
-              summary: Clients of unsplit have waited for ten minutes without a hand-over or an extension
+              summary: Clients of unsplit have waited for ten minutes without a hand-over
+  - name: holders that extend their leases
+    interval: 1m
+    input_series:
+      # Other locks of this family change hands.
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="hung:*", db="0"}', values: 0+60000000x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_waiters", family="hung:*", db="0"}', values: 2x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_waited", family="hung:*", db="0"}', values: 0+9x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_extensions", family="hung:*", db="0"}', values: 0+6x60}
+      # Its waiters time out, so only each fourth scrape sees one.
+      - series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="impatient", db="0"}'
+        values: 0x9 660e6 0x2 900e6 0x2 1140e6 0x2 1380e6 0x2 1620e6 0x33
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="one waiter", db="0"}', values: 0x19 1200e6 0x39}
+      # Each job takes nine minutes, and others always wait.
+      - series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="busy", db="0"}'
+        values: 0+60000000x9 0+60000000x9 0+60000000x9 0+60000000x9 0+60000000x9 0+60000000x9
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="leader", db="0"}', values: 0+60000000x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="mail:leader:*", db="0"}', values: 0+60000000x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="leaderboard", db="0"}', values: 0+60000000x60}
+      # Two parts of the rule find this one, and it gets one alert.
+      - {series: 'redis_script_values{instance="a", key="lockstats_blocking_hold_us", family="dead", db="0"}', values: 0+60000000x60}
+      - {series: 'redis_script_values{instance="a", key="lockstats_waiters", family="dead", db="0"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (family) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{family="hung:*"}', value: 1}
+          - {labels: '{family="impatient"}', value: 1}
+          - {labels: '{family="leaderboard"}', value: 1}
+          - {labels: '{family="dead"}', value: 1}

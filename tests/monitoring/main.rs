@@ -122,6 +122,93 @@ fn exported(client: &mut Client, script: &str, prefix: &str) -> Vec<String> {
     words.into_iter().step_by(2).filter(|name| name.starts_with(prefix)).collect()
 }
 
+fn panels() -> Vec<Value> {
+    let dashboard = fs::read(Path::new(ROOT).join("packaging/monitoring/dashboard.json"));
+    let dashboard: Value = serde_json::from_slice(&dashboard.expect("a file")).expect("JSON");
+    dashboard["panels"].as_array().expect("panels").clone()
+}
+
+/// Returns the query of a panel's target, with values in place of Grafana's variables.
+fn expression(target: &Value) -> String {
+    let expression = target["expr"].as_str().expect("an expression");
+    let variables = [("$instance", ".*"), ("$__rate_interval", "5m"), ("$__range", "1m")];
+    variables.iter().fold(expression.to_owned(), |text, (name, value)| text.replace(name, value))
+}
+
+/// Starts a Python program that waits for the lock, and then hangs in its work.
+fn start_hung_program(server: &Server, key: &str, name: &str) -> Process {
+    let mut python = Command::new(Path::new(ROOT).join("scripts/python"));
+    python.current_dir(ROOT).env("PYTHONPATH", "clients/python/src");
+    Process::start(python.args([
+        "-B",
+        "tests/monitoring/hung.py",
+        &server.port().to_string(),
+        key,
+        name,
+    ]))
+}
+
+#[test]
+fn the_alert_fires_for_a_hung_holder_whose_package_extends_but_not_for_a_leader() {
+    // The first call installs the packages, which must not count as a wait for the lock.
+    let python = Command::new(Path::new(ROOT).join("scripts/python")).args(["-c", ""]).status();
+    assert!(python.expect("Python runs").success());
+    let server = Server::start();
+    let mut client = server.client();
+    let mut programs = Vec::new();
+    // The leader is older, so its alert would not come later.
+    for (key, waiters) in [("leader", "1"), ("order:17", "2")] {
+        programs.extend(["first", "second"].map(|name| start_hung_program(&server, key, name)));
+        eventually("one holds and one waits", || {
+            (client.info("redislock_queued") == waiters).then_some(())
+        });
+    }
+    // The rule runs with seconds in place of its ten minutes. Its windows stay as they are.
+    let folder = tempfile::tempdir().expect("a folder");
+    let rules = folder.path().join("alerts.yml");
+    let text = fs::read_to_string(Path::new(ROOT).join("packaging/monitoring/alerts.yml"));
+    let text = text.expect("text").replace("for: 10m", "for: 2s").replace("600e6", "2e6");
+    fs::write(&rules, text).expect("our own file");
+    let config = block("scrape_configs:")
+        .replace("packaging/monitoring/alerts.yml", &rules.display().to_string());
+    let monitor = Monitor::start(&server, &config);
+
+    // With these extensions, and with hand-overs of another key, the family looks healthy.
+    monitor.series(
+        r#"increase(redis_script_values{key="lockstats_extensions", family="order:*"}[1m]) > 0"#,
+    );
+    hand_over_an_order(&mut client);
+    monitor.series(r#"redis_script_values{key="lockstats_waited", family="order:*"} == 1"#);
+    let alerts = monitor.series(
+        r#"ALERTS{alertname="RedisLockNoHandOver", alertstate="firing", key="lockstats_blocking_hold_us"}"#,
+    );
+    assert_eq!(labels(&alerts, "family"), ["order:*"]);
+    monitor
+        .series(r#"redis_script_values{key="lockstats_blocking_hold_us", family="leader"} > 2e6"#);
+    eventually("the leader has no alert", || {
+        query(monitor.port, r#"ALERTS{family="leader"}"#)?.is_empty().then_some(())
+    });
+}
+
+#[test]
+fn a_key_that_leaves_the_rest_causes_no_spike_in_the_dashboard() {
+    let server = Server::start();
+    let mut client = server.client();
+    for key in ["mail:anna", "mail:bert", "report"] {
+        client.acquired(key, "holder", 600_000);
+    }
+    let monitor = Monitor::start(&server, &block("scrape_configs:"));
+    let rest = r#"redis_script_values{key="lockstats_grants", family="(other)", db="0"}"#;
+    let panels = panels();
+    let panel = panels.iter().find(|panel| panel["title"] == "Requests by family");
+    let grants = expression(&panel.expect("a panel")["targets"][0]);
+    assert_eq!(labels(&monitor.series(&grants), "family"), ["(other)"]);
+    monitor.series(&format!("{rest} == 3"));
+    client.say("LOCK.ACQUIRE report waiter 600000 QUEUE 600000");
+    monitor.series(&format!("{rest} == 2"));
+    assert_eq!(query(monitor.port, &format!("{grants} > 0")), Some(Vec::new()));
+}
+
 #[test]
 fn every_panel_of_the_dashboard_shows_data() {
     let server = server_with_stuck_report();
@@ -134,16 +221,10 @@ fn every_panel_of_the_dashboard_shows_data() {
     hand_over_an_order(&mut client);
     monitor.series(r#"redis_script_values{key="lockstats_holds"} == 4"#);
 
-    let dashboard = fs::read(Path::new(ROOT).join("packaging/monitoring/dashboard.json"));
-    let dashboard: Value = serde_json::from_slice(&dashboard.expect("a file")).expect("JSON");
-    for panel in dashboard["panels"].as_array().expect("panels") {
+    for panel in panels() {
         let title = panel["title"].as_str().expect("a title");
         for target in panel["targets"].as_array().expect("targets") {
-            let expression = target["expr"].as_str().expect("an expression");
-            let variables = [("$instance", ".*"), ("$__rate_interval", "5m"), ("$__range", "1m")];
-            let expression = variables
-                .iter()
-                .fold(expression.to_owned(), |text, (name, value)| text.replace(name, value));
+            let expression = expression(target);
             let series = monitor.series(&expression);
             if title == "Waiting clients" {
                 monitor.series(&format!("{expression} == 1"));
@@ -187,9 +268,11 @@ fn each_name_of_a_family_gets_a_label_of_its_own() {
     let mut client = server.client();
     for (name, _) in names {
         client.call(&[b"LOCK.ACQUIRE", name, b"holder", b"600000"]);
+        client.call(&[b"LOCK.ACQUIRE", name, b"waiter", b"600000", b"QUEUE", b"600000"]);
     }
     client.say("SELECT 12");
     client.acquired("report", "holder", 600_000);
+    client.say("LOCK.ACQUIRE report waiter 600000 QUEUE 600000");
 
     let monitor = Monitor::start(&server, &block("scrape_configs:"));
     let series = monitor.series(r#"redis_script_values{key="lockstats_grants", db="0"} == 1"#);
@@ -224,7 +307,7 @@ fn the_script_exports_more_families_than_the_default_count_but_no_owner() {
     let mut user = server.user("+eval +info +lock.stats +lock.list");
     assert_eq!(exported(&mut user, &script(), "lockstats_grants ").len(), 240);
     let names = exported(&mut user, &script(), "lockstats_");
-    assert_eq!(names.len(), 240 * 18, "docs/MONITORING.md names the number of series");
+    assert_eq!(names.len(), 240 * 19, "docs/MONITORING.md names the number of series");
     assert!(!names.iter().any(|name| name.contains("alice") || name.contains("7731")));
 }
 

@@ -53,3 +53,37 @@ fn the_script_for_the_exporter_returns_all_fields_wherever_info_does() {
     };
     assert_eq!([count(replica.client()), count(user)], [2 * fields; 2]);
 }
+
+#[test]
+fn the_script_names_only_families_with_a_pattern_a_star_or_waits() {
+    let server = Server::with(&["redislock.stats-patterns report"]);
+    let mut client = server.client();
+    for key in ["report", "seat:42", "wanted", "was-wanted", "session:abc", "anna@example.org"] {
+        client.acquired(key, "alice", 600_000);
+    }
+    client.say("LOCK.ACQUIRE wanted bob 600000 QUEUE 600000");
+    client.say("LOCK.ACQUIRE was-wanted bob 600000 BLOCK 1");
+    client.say("LOCK.ACQUIRE session:abc bob 600000");
+    client.say("SELECT 3");
+    client.acquired("session:def", "alice", 600_000);
+
+    let reply = client.call(&["EVAL", &read("packaging/monitoring/redislock.lua"), "0"]);
+    let words: Vec<String> = redis::from_redis_value(reply).expect("a list");
+    let grants = words.chunks(2).filter_map(|pair| {
+        Some(format!("{} = {}", pair[0].strip_prefix("lockstats_grants ")?, pair[1]))
+    });
+    let mut grants: Vec<_> = grants.collect();
+    grants.sort();
+    assert_eq!(
+        grants,
+        [
+            "0 (other) = 2",
+            "0 report = 1",
+            "0 seat:* = 1",
+            "0 wanted = 1",
+            "0 was-wanted = 1",
+            "3 (other) = 1"
+        ]
+    );
+    assert!(!words.iter().any(|word| word.contains("session:") || word.contains("anna")));
+}

@@ -6,7 +6,7 @@ use crate::failure::Result;
 use crate::locks::{self, Fields};
 use crate::server::masters;
 use crate::show::standstill::Standstill;
-use crate::stats::families;
+use crate::stats::{families, period};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub struct Sample {
     pub opened: Option<Fields>,
     /// `None` if the query has not asked for them.
     pub families: Option<Vec<Fields>>,
+    /// The sentences that say which time `families` cover.
+    pub periods: Vec<String>,
     /// The name and the state of each master.
     pub servers: Vec<(String, Standstill)>,
 }
@@ -87,6 +89,7 @@ impl Sampler {
         if query.shows_stats {
             sample.families =
                 Some(families::read(&mut servers, &self.address.kind, &query.pattern())?);
+            sample.periods = period::sentences(&mut servers);
         }
         for mut server in servers {
             let info = server.info("redislock")?;

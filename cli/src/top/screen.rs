@@ -79,7 +79,8 @@ impl Screen {
         }
     }
 
-    /// Returns the totals or the latest error, and a line for each server that grants nothing.
+    /// Returns the totals or the latest error, a line for each server that grants nothing, and the
+    /// period of the families.
     fn head(&self, width: usize) -> Text<'static> {
         let Sample { held, waiters, grants_per_s, .. } = self.sample;
         let grants = grants_per_s.map_or("-".to_owned(), |it| it.to_string());
@@ -95,6 +96,9 @@ impl Screen {
             if let Some(text) = standstill.text() {
                 lines.extend(alarm(&format!("{name}: {text}")));
             }
+        }
+        for period in self.sample.periods.iter().filter(|_| self.query.shows_stats) {
+            lines.extend(wrap(period, width).into_iter().map(Line::from));
         }
         Text::from(lines)
     }

@@ -77,14 +77,19 @@ pub(super) struct Families {
 impl Families {
     /// Returns the tally of a key's family, or `None` if there is no room for the family.
     pub fn find(&mut self, db: u32, key: &[u8]) -> Option<TallyId> {
-        if let Some(pattern) = self.patterns.iter().find(|pattern| matches(pattern, shorten(key))) {
-            self.name.set(pattern);
-        } else {
-            self.name.set(key);
-            self.name.mask_ids();
-            self.name.mask_places(db, &self.places);
-        }
+        set_family(&mut self.name, db, key, &self.patterns, &self.places);
         self.tally_of_name(db).or_else(|| self.add(db))
+    }
+
+    /// Returns the name of the family that counts a key now. Adds no family.
+    pub fn name_of(&self, db: u32, key: &[u8]) -> Bytes {
+        let mut name = Name::default();
+        set_family(&mut name, db, key, &self.patterns, &self.places);
+        let is_named = |family: &Family| family.db == db && *family.name == *name;
+        if self.is_full && !self.all.iter().any(is_named) {
+            name.set(b"*");
+        }
+        Bytes::from(&*name)
     }
 
     /// Returns a tally and the figures of its family.
@@ -130,7 +135,7 @@ impl Families {
         Some(self.all[usize::from(index)].tally)
     }
 
-    fn is_pattern(&self, name: &[u8]) -> bool {
+    pub fn is_pattern(&self, name: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| **pattern == *name)
     }
 
@@ -239,5 +244,17 @@ impl Families {
                 index
             }
         }
+    }
+}
+
+/// Sets `name` to the name of a key's family.
+#[inline]
+fn set_family(name: &mut Name, db: u32, key: &[u8], patterns: &[Bytes], places: &[IdPlace]) {
+    if let Some(pattern) = patterns.iter().find(|pattern| matches(pattern, shorten(key))) {
+        name.set(pattern);
+    } else {
+        name.set(key);
+        name.mask_ids();
+        name.mask_places(db, places);
     }
 }

@@ -45,14 +45,29 @@ pub struct FamilyInfo<'a> {
     pub waiters: u64,
     /// The total time spent waiting, including the time of the present waiters.
     pub wait_sum_us: u64,
+    /// The longest time since the last grant, among the held locks that have waiters now.
+    pub blocking_hold_us: u64,
+    /// Whether the name is one of the operator's patterns.
+    pub is_pattern: bool,
     /// The counters and durations.
     pub figures: &'a Figures,
+}
+
+/// The time that the figures cover.
+#[derive(Clone, Copy, Debug)]
+pub struct Period {
+    /// When the figures began.
+    pub began: BootTime,
+    /// Why they began: `start`, `promotion`, `reset` or `patterns`.
+    pub cause: &'static str,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     /// The time of the current event.
     pub now: BootTime,
+    /// `None` until the figures begin.
+    pub period: Option<Period>,
     families: Families,
 }
 
@@ -164,19 +179,36 @@ impl Recorder {
         self.families.patterns = patterns.to_vec();
     }
 
+    pub fn family_of(&self, db: u32, key: &[u8]) -> Bytes {
+        self.families.name_of(db, key)
+    }
+
     /// Forgets all but the present holders. The caller must count the present waiters again.
-    pub fn clear(&mut self) {
+    pub fn clear(&mut self, cause: &'static str) {
+        self.period = Some(Period { began: self.now, cause });
         self.families.clear();
     }
 
-    /// Returns all families, sorted by total wait time, longest first.
-    pub fn rows(&self, now: BootTime) -> Vec<FamilyInfo<'_>> {
+    /// Returns all families, sorted by total wait time, longest first. `wanted` has the holds of
+    /// each lock with waiters.
+    pub fn rows(&self, now: BootTime, wanted: &[&[Hold]]) -> Vec<FamilyInfo<'_>> {
         let mut rows = Vec::new();
         for family in &self.families.all {
-            let db = family.db;
-            let name = &*family.name;
-            let figures = &family.figures;
-            rows.push(FamilyInfo { db, name, holders: 0, waiters: 0, wait_sum_us: 0, figures });
+            rows.push(FamilyInfo {
+                db: family.db,
+                name: &family.name,
+                holders: 0,
+                waiters: 0,
+                wait_sum_us: 0,
+                blocking_hold_us: 0,
+                is_pattern: self.families.is_pattern(&family.name),
+                figures: &family.figures,
+            });
+        }
+        for holds in wanted {
+            if let Some((index, us)) = self.newest_hold(now, holds) {
+                rows[index].blocking_hold_us = rows[index].blocking_hold_us.max(us);
+            }
         }
         for tally in &self.families.tallies {
             if let Some(index) = tally.family {
@@ -195,6 +227,15 @@ impl Recorder {
             Reverse((row.wait_sum_us, row.figures.gave_up, row.figures.holds.sum_us()))
         });
         rows
+    }
+
+    /// Returns the index of the family, and the age of the newest hold. The oldest hold would make
+    /// a semaphore look stuck while its other permits change hands.
+    fn newest_hold(&self, now: BootTime, holds: &[Hold]) -> Option<(usize, u64)> {
+        let age = |hold: &Hold| hold.mark.map(|mark| (mark, mark.held_us(now, hold.until)));
+        let (mark, us) = holds.iter().filter_map(age).min_by_key(|(_, us)| *us)?;
+        let index = self.families.tallies.get(usize::from(mark.tally().0))?.family?;
+        Some((index.into(), us))
     }
 }
 

@@ -274,3 +274,17 @@ fn the_table_is_bounded_whatever_the_keys() {
         }
     }
 }
+
+#[test]
+fn the_family_of_a_key_follows_what_the_table_has_learned() {
+    let mut site = Site::new();
+    site.flood(300, &["user:%"]);
+    assert_eq!(*site.server.engine.family_of(0, b"user:anna"), *b"user:*");
+
+    let mut site = Site::new();
+    for db in 0..MAX_FAMILIES as u32 {
+        site.acquire(db, "report", b"alice");
+    }
+    assert_eq!(*site.server.engine.family_of(0, b"report"), *b"report");
+    assert_eq!(*site.server.engine.family_of(245, b"report"), *b"*");
+}
