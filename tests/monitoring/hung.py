@@ -1,4 +1,4 @@
-"""Hangs inside the work under a lock, while the package extends the lease. Arguments: the port, the key and the owner's name."""
+"""Hangs inside the work under a lock, while the package extends the lease."""
 
 import sys
 import time
