@@ -25,6 +25,7 @@ fn read_clock() -> Duration {
 
 /// On Windows, `Instant` reads the performance counter, which includes the time of a sleep.
 #[cfg(windows)]
+#[expect(clippy::disallowed_methods, reason = "this is the clock module")]
 fn read_clock() -> Duration {
     use std::sync::LazyLock;
     use std::time::Instant;
