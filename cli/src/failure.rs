@@ -34,6 +34,13 @@ impl From<Error> for Failure {
             ErrorKind::Unavailable => {
                 Self::new(NO_SERVER, format!("no server is available: {error}"))
             }
+            // The package's own advice speaks of unit tests.
+            ErrorKind::ModuleNotLoaded => {
+                let server = error.server().unwrap_or_default();
+                let advice = "add `loadmodule /path/to/libredis_lock.so` to its redis.conf";
+                let text = format!("{server}: this server has not loaded redis-lock; {advice}");
+                Self::new(NO_SERVER, text)
+            }
             _ => Self::new(NO_SERVER, error),
         }
     }
