@@ -37,11 +37,28 @@ jobs:
     runs-on: ubuntu-latest
     permissions:
       contents: write
+    env:
+      IMAGE: ${{ vars.IMAGE }}
     steps:
       - uses: actions/download-artifact@v5
         with:
           name: dist
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md lists the changes." ./*
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - uses: docker/login-action@v3
+        with:
+          registry: ${{ vars.REGISTRY }} # without it, Docker's default registry
+          username: ${{ vars.REGISTRY_USER }}
+          password: ${{ secrets.REGISTRY_TOKEN }}
+      - name: Publish the images, with the files that the job build has tested
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
+          publish -t "${IMAGE:?Set the repository variable IMAGE.}:$version" -t "$IMAGE:latest"
+          publish -t "$IMAGE:$version-alpine" -t "$IMAGE:alpine" --build-arg REDIS=8.0-alpine
+      - run: |
+          notes="CHANGELOG.md lists the changes. The image is \`$IMAGE:${GITHUB_REF_NAME#v}\`."
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "$notes" ./*
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
