@@ -16,6 +16,10 @@ pub fn grant(facts: &Facts, group: &Group<'_>) -> Finding {
     if !facts.is(group.master) {
         return IRRELEVANT;
     }
+    if facts.is_replica {
+        let cure = "run doctor with the address of the master";
+        return skip("no lock was tried, because doctor has not seen the master", cure);
+    }
     let has_failed = |finding: &Option<Finding>| {
         finding.as_ref().is_some_and(|finding| finding.level == Level::Fail)
     };

@@ -21,10 +21,11 @@ impl Survey<'_> {
     /// Returns the master of `host` and then its replicas. Leaves out servers that do not reply.
     pub fn group(&mut self, host: &ConnectionInfo) -> Vec<Facts> {
         let Some(named) = self.visit(host) else { return Vec::new() };
-        if let Some(master) = named.master() {
+        if named.is_replica {
+            let master = named.master().map_or("the master".into(), |it| it.addr().to_string());
             let finding = warn(
                 "this address leads to a replica, at which no client can lock",
-                format!("give clients the address of the sentinels, or of {}", master.addr()),
+                format!("give clients the address of the sentinels, or of {master}"),
             );
             self.rows.push(Row { server: named.name(), check: "address", finding });
         }
@@ -38,7 +39,7 @@ impl Survey<'_> {
         for host in group[0].replicas.clone() {
             match self.replica(&host, &group) {
                 // Behind a proxy, the addresses of all replicas can lead to one server.
-                Ok(facts) if facts.is_master() || !visited.insert(facts.id()) => {
+                Ok(facts) if is_stranger(&facts, &group[0]) || !visited.insert(facts.id()) => {
                     let text = "the master lists a replica here, but another server replies";
                     self.miss(&host, skip(text, ALONE));
                 }
@@ -91,6 +92,10 @@ impl Survey<'_> {
             skip("the master lists this replica by an address that its certificate lacks", cure)
         })
     }
+}
+
+fn is_stranger(server: &Facts, master: &Facts) -> bool {
+    server.is_master() || server.follows_other_than(master)
 }
 
 fn is_wrong_name(message: &str) -> bool {
