@@ -106,6 +106,19 @@ func TestMemoryGuardRecordsWritesUntilTheLoss(t *testing.T) {
 	}
 }
 
+func TestMemoryGuardEncodesAsGoRedisDoes(t *testing.T) {
+	locks := redislock.NewMemoryLocks()
+	mutex := locks.Mutex("k")
+	lock(t, t.Context(), mutex)
+	if locks.Guard(t.Context(), "k", mutex.Token(), "SET", "n", struct{}{}).Err() == nil {
+		t.Error("a struct was accepted")
+	}
+	locks.Guard(t.Context(), "k", mutex.Token(), "RPUSH", "n", true, nil, time.Second)
+	if !reflect.DeepEqual(locks.Writes(), [][]string{{"RPUSH", "n", "1", "", "1000000000"}}) {
+		t.Error(locks.Writes())
+	}
+}
+
 func TestLoss(t *testing.T) {
 	locks := redislock.NewMemoryLocks()
 	err := locks.Do(t.Context(), "seat:42", func(ctx context.Context, token int64) error {

@@ -1,7 +1,7 @@
 import type { Command, Transport, Driver } from './drivers/driver';
 import { DriverLocks } from './locks';
 import type { Options } from './options';
-import { ignore, now } from './time';
+import { ignore, now, Timer } from './time';
 
 /** A hold, or a position in the queue if it has no token. */
 interface Entry {
@@ -21,12 +21,13 @@ class MemoryServer implements Driver {
   entries: Entry[] = [];
   private lastToken = 0;
   private notify: (owner: string) => void = ignore;
+  private readonly expiry = new Timer(() => this.expire());
 
   isClosed = (): boolean => false;
 
   duplicate(): Promise<Transport> {
     const subscribe: Transport['subscribe'] = (_, __, onMessage) => Promise.resolve((this.notify = onMessage));
-    const send = (command: Command) => Promise.resolve().then(() => this.answer(command.map(String)));
+    const send = (command: Command) => Promise.resolve().then(() => this.run(command));
     return Promise.resolve({ send, subscribe, open: () => Promise.resolve(), close: ignore });
   }
 
@@ -41,6 +42,20 @@ class MemoryServer implements Driver {
 
   expire(): void {
     for (const entry of this.entries) if (entry.until <= now()) this.remove(entry);
+    this.awaitExpiry();
+  }
+
+  /** Waiters must hear of a lease that ends while nobody sends a command. */
+  private awaitExpiry(): void {
+    const first = this.entries.reduce((earliest, { until }) => Math.min(earliest, until), Infinity);
+    if (first === Infinity) this.expiry.stop();
+    else this.expiry.set(first);
+  }
+
+  private run(command: Command): unknown {
+    const reply = this.answer(command.map(String));
+    this.awaitExpiry();
+    return reply;
   }
 
   private rivalsOf({ keys }: Entry): Entry[] {

@@ -63,3 +63,10 @@ void test('guard records writes until the loss', async () => {
 void test('a mock of Redis is told of MemoryLocks', () => {
   assert.throws(() => new Locks({ duplicate: ignore, sendCommand: ignore }), /use MemoryLocks instead of a mock/);
 });
+
+void test('a fake clock ends no lease', async (t) => {
+  await using locks = new MemoryLocks();
+  const hold = await locks.acquire('k');
+  t.mock.method(performance, 'now', () => Number.MAX_SAFE_INTEGER);
+  assert.equal(await hold.guard('SET', 'n', 1), 'OK');
+});

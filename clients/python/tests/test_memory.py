@@ -1,9 +1,11 @@
 """The rules of "Unit tests" in clients/README.md. TypeScript, Go and Rust test the same list."""
 
 import asyncio
+from typing import Any
 
 import pytest
 from conftest import LONG
+from redis.exceptions import DataError
 from setups import Single
 
 from redislock import AsyncMemoryLocks, Block, LockError, LockLost, Locks, LockTaken, MemoryLocks
@@ -75,6 +77,14 @@ def test_guard_records_writes_until_the_loss() -> None:
         hold.guard("DEL", "n")
     assert locks.writes == [["SET", "n", "1"]]
     assert locks.guarded == [("SET", b"n", 1)]
+
+
+def test_guard_refuses_what_redis_py_cannot_send() -> None:
+    locks = MemoryLocks(ttl=LONG)
+    nothing: Any = None
+    with locks.lock("k") as hold, pytest.raises(DataError):
+        hold.guard("SET", "n", nothing)
+    assert locks.writes == []
 
 
 def test_a_server_without_the_module_is_told_of_memory_locks(setup: Single) -> None:
