@@ -6,9 +6,13 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from servers import PATIENCE_S
+
+SAMPLE_S = 0.01
 
 # A shell starts background jobs with SIGINT and SIGQUIT ignored, nohup ignores SIGHUP, and children would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -34,14 +38,30 @@ class Process:
     def send(self, line: str) -> None:
         print(line, file=self.process.stdin, flush=True)
 
-    def read(self, start: str = "") -> str:
+    def read(self, start: str = "", limit_s: float = PATIENCE_S) -> str:
         """Returns the rest of the next line, which must begin with `start`."""
         try:
-            self.at, line = self.lines.get(timeout=PATIENCE_S)
+            self.at, line = self.lines.get(timeout=limit_s)
         except queue.Empty:
-            raise AssertionError(f"expected {start!r}, got nothing within {PATIENCE_S} s") from None
+            raise AssertionError(f"expected {start!r}, got nothing within {limit_s} s") from None
         assert line.startswith(start), f"expected {start!r}, got {line!r}"
         return line.removeprefix(start).strip()
+
+    def is_asleep(self) -> bool:
+        """Returns whether no thread runs, or waits for a core or a disk."""
+        states = []
+        for thread in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with suppress(OSError):  # The thread has ended.
+                states.append((thread / "stat").read_text().rpartition(")")[2].split()[0])
+        return "R" not in states and "D" not in states
+
+    def allow_sleep(self, sleep_s: float, limit_s: float = PATIENCE_S) -> None:
+        """Waits until the program prints a line, or has slept this long. A wait for a core is no sleep."""
+        end = time.monotonic() + limit_s
+        samples = round(sleep_s / SAMPLE_S)
+        while samples and self.lines.empty() and time.monotonic() < end:
+            time.sleep(SAMPLE_S)
+            samples -= self.is_asleep()
 
     def wait(self) -> int:
         return self.process.wait(PATIENCE_S)

@@ -1,5 +1,6 @@
 """A network that can be slow, change commands, or drop packets without a word."""
 
+import queue
 import re
 import socket
 import threading
@@ -26,12 +27,34 @@ class Link:
         return pattern is not None and bool(re.search(pattern, self.sent, re.IGNORECASE))
 
 
+def delayed(chunks: Iterator[bytes], delay_s: float) -> Iterator[bytes]:
+    """Yields each chunk, and the end, this long after its arrival. The delays overlap, as on a long wire."""
+    wire: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+
+    def receive() -> None:
+        with suppress(OSError):
+            for chunk in chunks:
+                wire.put((time.monotonic() + delay_s, chunk))
+        wire.put((time.monotonic() + delay_s, b""))
+
+    threading.Thread(target=receive, daemon=True).start()
+    while True:
+        due, chunk = wire.get()
+        time.sleep(max(0, due - time.monotonic()))
+        if not chunk:
+            return
+        yield chunk
+
+
 class Proxy:
     """Forwards to a port. A connection is slow or silent from the moment at which its client sends a pattern."""
 
     def __init__(self, target: int, rewrite: Rewrite | None = None) -> None:
         self.rewrite = rewrite
         self.target = target  # the port for further connections
+        self.opening_s = 0.0  # A new connection carries nothing for this time.
+        self.round_trip_s = 0.0
+        self.is_killed = threading.Event()
         self.slow_after: bytes | None = None
         self.silent_after: bytes | None = None
         self.delay_s = 0.0
@@ -46,11 +69,23 @@ class Proxy:
     def _accept(self) -> None:
         with suppress(OSError):
             while True:
-                link = Link(self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.target)))
-                self.links.append(link)
-                for source, sink in (link.client, link.server), (link.server, link.client):
-                    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-                    threading.Thread(target=self._forward, args=[link, source, sink], daemon=True).start()
+                client = self.listener.accept()[0]
+                threading.Thread(target=self._open, args=[client, self.target], daemon=True).start()
+
+    def _open(self, client: socket.socket, target: int) -> None:
+        if self.is_killed.wait(self.opening_s):
+            client.close()
+            return
+        try:
+            link = Link(client, socket.create_connection(("127.0.0.1", target)))
+        except OSError:
+            client.close()
+            return
+        self.links.append(link)
+        for source, sink in (link.client, link.server), (link.server, link.client):
+            with suppress(OSError):
+                sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+            threading.Thread(target=self._forward, args=[link, source, sink], daemon=True).start()
 
     def _read(self, link: Link, source: socket.socket) -> Iterator[bytes]:
         if self.rewrite is None or source is link.server:
@@ -62,8 +97,11 @@ class Proxy:
                 yield b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
     def _forward(self, link: Link, source: socket.socket, sink: socket.socket) -> None:
+        chunks = self._read(link, source)
+        if self.round_trip_s:
+            chunks = delayed(chunks, self.round_trip_s / 2)
         with suppress(OSError):
-            for data in self._read(link, source):
+            for data in chunks:
                 link.used_at = time.monotonic()
                 if source is link.client:
                     link.sent += data
@@ -112,6 +150,7 @@ class Proxy:
                 link.is_cut = True
 
     def kill(self) -> None:
+        self.is_killed.set()
         for end in [self.listener, *(end for link in self.links for end in (link.client, link.server))]:
             with suppress(OSError), end:
                 end.shutdown(socket.SHUT_RDWR)

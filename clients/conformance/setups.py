@@ -1,4 +1,4 @@
-"""The three kinds of servers on which the scenarios run."""
+"""The four kinds of servers on which the scenarios run."""
 
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -6,19 +6,23 @@ from pathlib import Path
 import redis
 from proxy import Proxy
 from servers import RESERVED, Server, eventually
+from tls import TlsProxy
 
 HOST = "127.0.0.1"
 SLOT = 7629  # of the key `k`, and of all keys that begin with `{k}`
+CONNECT_TIMEOUT_MS = 15_000  # what a user allows whose connections open slowly
 
 
 class Single:
     """One server. In each setup, `server` is the master of the key `k`, and workers connect to `ports`."""
 
     name = "single"
+    round_trip_s = 0.0
 
     def __init__(self, folder: Path, module: str | None, cleanup: ExitStack, program: str = "") -> None:
         self.folder, self.program, self.module, self.cleanup = folder, program, module, cleanup
         self.started: list[Server] = []
+        self.arguments: dict[str, object] = {"setup": self.name}  # for the workers
         self.build()
         self.wait_until_ready()
         self.server.call("CONFIG", "RESETSTAT")
@@ -56,6 +60,32 @@ class Single:
 
     def announce(self, port: int) -> None:
         self.ports = [port]
+
+    def open_slowly(self, opening_s: float) -> None:
+        """Makes each connection of new workers take this long to open."""
+        self.reroute().opening_s = opening_s
+        self.arguments["connect_timeout"] = CONNECT_TIMEOUT_MS
+
+
+class Distant(Single):
+    """One server with TLS, behind a long round trip. Connections take seconds to open. The harness itself is near."""
+
+    name = "distant"
+    round_trip_s = 0.15
+
+    def build(self) -> None:
+        super().build()
+        tls = TlsProxy(self.server.port, self.folder)
+        self.cleanup.callback(tls.kill)
+        self.network = Proxy(tls.port)
+        self.cleanup.callback(self.network.kill)
+        self.network.round_trip_s = self.round_trip_s
+        self.open_slowly(2)
+        self.announce(self.network.port)
+        self.arguments = {"setup": "single", "tls": self.folder / "ca.crt", "connect_timeout": CONNECT_TIMEOUT_MS}
+
+    def open_slowly(self, opening_s: float) -> None:
+        self.network.opening_s = opening_s
 
 
 class Sentinel(Single):
@@ -208,4 +238,4 @@ def wait_for_link(replica: Server) -> None:
     eventually("the replica follows", lambda: replica.client.info("replication")["master_link_status"] == "up")
 
 
-SETUPS = {setup.name: setup for setup in (Single, Sentinel, Cluster)}
+SETUPS = {setup.name: setup for setup in (Single, Sentinel, Cluster, Distant)}

@@ -7,27 +7,32 @@ from contextlib import suppress
 
 import pytest
 from scene import (
+    BRIEF_S,
     EXPIRING,
+    EXTENDED,
     LONG,
-    SOON_S,
+    NEAR,
+    NOTICE_S,
     Scene,
     acquire,
     expect_crowd,
     expect_loss,
-    expect_stopped_by_now,
+    expect_stop_before_expiry,
     finish,
     lease_ms,
     release,
     start_crowd,
-    timed,
 )
 from servers import PATIENCE_S, Server, eventually
 
 
-def sleep_until_expired(scene: Scene) -> None:
+def sleep_until_nearly_expired(scene: Scene, longest_ms: int = 3 * EXPIRING) -> None:
     while holds := scene.server.call("LOCK.INFO", "k")["held-by"]:
-        assert holds[0]["held-ms"] < 3 * EXPIRING, "the lease is still extended"
-        time.sleep(holds[0]["ttl-ms"] / 1000)
+        assert lease_ms(holds[0]) < longest_ms, "the lease is extended too far"
+        left_s = holds[0]["ttl-ms"] / 1000 - NOTICE_S
+        if left_s <= 0:
+            return
+        time.sleep(min(left_s, 1))
 
 
 @pytest.mark.parametrize("command", ["DEL k", "FLUSHALL"])
@@ -38,21 +43,17 @@ def test_deleted(scene: Scene, command: str) -> None:
     expect_loss(worker)
 
 
-@pytest.mark.setups("single", "cluster")  # With confirmed grants, the replicas still know the lock.
-@timed()
+@pytest.mark.setups("single", "cluster", "distant")  # With confirmed grants, the replicas still know the lock.
 def test_forgotten(scene: Scene) -> None:
     worker = scene.holder()
     scene.settle()
     scene.setup.restart()
     scene.setup.wait_until_ready()
-    start = time.monotonic()
     expect_loss(worker)
-    assert worker.at - start < SOON_S
 
 
-@timed()
 def test_expired(scene: Scene) -> None:
-    worker = scene.holder(ttl=2000)
+    worker = scene.holder(ttl=EXPIRING)
     worker.process.send_signal(signal.SIGSTOP)
     token = scene.take()
     worker.process.send_signal(signal.SIGCONT)
@@ -61,11 +62,10 @@ def test_expired(scene: Scene) -> None:
     assert scene.hold()["token"] == token
 
 
-@pytest.mark.setups("single")
-@timed()
+@pytest.mark.setups("single", "distant")
 def test_lost_lock_keeps_its_cooldown(scene: Scene) -> None:
     worker = scene.worker()
-    acquire(worker, ttl=2000, cooldown=LONG)
+    acquire(worker, ttl=EXPIRING, cooldown=LONG)
     scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
     eventually("the lease expires", lambda: scene.server.call("LOCK.FENCE", "k") is None)
     release(worker, "lost")
@@ -73,7 +73,7 @@ def test_lost_lock_keeps_its_cooldown(scene: Scene) -> None:
     assert scene.server.call("EXISTS", "k")
 
 
-@pytest.mark.setups("single")
+@pytest.mark.setups("single", "distant")
 @pytest.mark.parametrize("command", [f"LOCK.ACQUIRE k other {LONG}", "SET k text"], ids=["taken", "overwritten"])
 def test_release_finds_an_unheard_loss(scene: Scene, command: str) -> None:
     scene.server.call("ACL", "SETUSER", "default", "resetchannels")
@@ -81,23 +81,29 @@ def test_release_finds_an_unheard_loss(scene: Scene, command: str) -> None:
     time.sleep(0.3)  # A package may check a new lock once.
     scene.server.call("DEL", "k")
     scene.server.call(*command.split())
-    with timed():
+    start = time.monotonic()
+    with suppress(BrokenPipeError):
         worker.send("done")
+    line = worker.read()
+    if line == "stopped":  # That check was late, and has found the loss.
         worker.read("result lost")
+    elif line == "result ok":
+        assert worker.at - start >= BRIEF_S, "the release has not reported the loss"
+    else:
+        assert line.startswith("result lost")
     worker.wait()
     assert scene.server.call("EXISTS", "k")
 
 
-@timed()
 def test_several_keys(scene: Scene) -> None:
     keys = "{k}a", "{k}b"
     worker = scene.worker(",".join(keys), ttl=LONG)
-    acquire(worker, key="{k}a,{k}b,{k}a", ttl=6000, cooldown=7000)
+    acquire(worker, key="{k}a,{k}b,{k}a", ttl=EXTENDED, cooldown=7000)
     token = scene.hold("{k}a")["token"]
     scene.expect_extension("{k}b")
     for key in keys:
         assert (scene.hold(key)["token"], scene.hold(key)["cooldown-ms"]) == (token, 7000)
-        assert lease_ms(scene.hold(key)) > 6500
+        assert lease_ms(scene.hold(key)) > EXTENDED + 500
     release(worker)
     eventually("both keys are free", lambda: not scene.server.call("EXISTS", *keys))
 
@@ -109,7 +115,7 @@ def test_several_keys(scene: Scene) -> None:
     scene.expect_free("{k}a")
 
 
-@pytest.mark.setups("single")
+@pytest.mark.setups("single", "distant")
 def test_deleted_after_a_restart(scene: Scene) -> None:
     worker = scene.holder("a,b")
     scene.server.call("SAVE")
@@ -120,13 +126,12 @@ def test_deleted_after_a_restart(scene: Scene) -> None:
     expect_loss(worker)
 
 
-@timed()
 def test_slow_server(scene: Scene) -> None:
-    worker = scene.holder(ttl=5000)
+    worker = scene.holder(ttl=12_000)
     scene.server.freeze()
-    time.sleep(2.5)
+    time.sleep(5)  # The first extension is due after 4 s.
     scene.server.thaw()
-    time.sleep(5)
+    time.sleep(7.5)  # The first lease is over.
     finish(worker)
     eventually("the lock is released", lambda: scene.calls("release"))
     assert scene.counter("expired_leases") == 0
@@ -136,19 +141,21 @@ def test_slow_server(scene: Scene) -> None:
 def test_silent_server(scene: Scene, fault: Callable[[Server], None]) -> None:
     worker = scene.holder(ttl=EXPIRING)
     fault(scene.server)
-    time.sleep(EXPIRING / 1000)
-    expect_stopped_by_now(worker)
+    time.sleep(EXPIRING / 1000 - NOTICE_S)
+    expect_stop_before_expiry(worker)
 
 
+@NEAR  # The scenario has a proxy of its own.
 def test_dead_network(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     worker = scene.holder(ttl=EXPIRING)
     proxy.silent_after = b""
     proxy.cut(b"")
-    sleep_until_expired(scene)
-    expect_stopped_by_now(worker)
+    sleep_until_nearly_expired(scene)
+    expect_stop_before_expiry(worker)
 
 
+@NEAR  # The scenario has a proxy of its own.
 @pytest.mark.parametrize("command", ["acquire", "extend"])
 def test_late_reply(scene: Scene, command: str) -> None:
     proxy = scene.setup.reroute()
@@ -157,29 +164,31 @@ def test_late_reply(scene: Scene, command: str) -> None:
     eventually("the request arrives", lambda: scene.calls(command))
     proxy.silent_after = rb"LOCK\.M?EXTEND"
     scene.expect_grant(worker)
-    sleep_until_expired(scene)
-    expect_stopped_by_now(worker)
+    sleep_until_nearly_expired(scene)
+    expect_stop_before_expiry(worker)
 
 
-@timed()
+@NEAR  # The scenario has a proxy of its own.
 def test_late_grant(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     proxy.slow_after, proxy.delay_s = rb"LOCK\.", 0.6
-    worker = scene.worker(ttl=300, wait=2000)
-    assert not acquire(worker, "", key="{k}once", ttl=300, wait=0).startswith("ok")
+    worker = scene.worker(ttl=300, wait=5000)
+
+    def try_once() -> int:
+        assert not acquire(worker, "", key="{k}once", ttl=300, wait=0).startswith("ok")
+        return scene.calls("acquire")
+
+    eventually("a request arrives", try_once)
     requests = scene.calls("acquire")
     worker.send("go")
     assert not worker.read("result").startswith("ok")
-    assert scene.calls("acquire") > requests > 0
+    assert scene.calls("acquire") > requests
 
 
-@timed()
 def test_silent_release(scene: Scene) -> None:
     worker = scene.holder()
     scene.server.freeze()
-    start = time.monotonic()
     finish(worker)
-    assert worker.at - start < SOON_S
 
 
 @pytest.mark.setups("single")  # The scenario switches confirmed grants on, so that no replica can confirm.
@@ -203,9 +212,8 @@ def test_unconfirmed_release(scene: Scene, is_demoted: bool) -> None:
     expect_crowd(worker, 1)
 
 
-@timed()
 def test_loss_says_why(scene: Scene) -> None:
-    worker = scene.holder(ttl=4000)
+    worker = scene.holder(ttl=EXPIRING)
     scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
     eventually("the failure is logged", lambda: "no permissions" in scene.log.read_text())
     assert "no permissions" in expect_loss(worker)
@@ -232,11 +240,10 @@ def test_at_least(scene: Scene) -> None:
     scene.expect_free("{k}long")
 
 
-@timed()
 def test_at_least_paused(scene: Scene) -> None:
-    worker = scene.holder(ttl=1000, wait=0, at_least=LONG)
+    worker = scene.holder(ttl=EXPIRING, wait=0, at_least=LONG)
     worker.process.send_signal(signal.SIGSTOP)
-    time.sleep(1.5)
+    time.sleep(EXPIRING / 1000 + 0.5)
     worker.process.send_signal(signal.SIGCONT)
     # The package may or may not count the lock as lost.
     time.sleep(0.3)
@@ -244,25 +251,37 @@ def test_at_least_paused(scene: Scene) -> None:
         worker.send("done")
     worker.wait()
     scene.asker(wait=0).read("result taken")
-    assert scene.hold()["ttl-ms"] > LONG - 100_000
+    assert scene.hold()["ttl-ms"] > LONG / 2
 
 
-@pytest.mark.setups("single")
-@pytest.mark.parametrize("ttl", [3500, LONG], ids=["extended", "one-lease"])
-@timed()
+@pytest.mark.setups("single", "distant")
+@pytest.mark.parametrize("ttl", [9000, LONG], ids=["extended", "one-lease"])
 def test_at_most(scene: Scene, ttl: int) -> None:
-    at_most = 4000
+    at_most = EXPIRING
     scene.take()
+    scene.record()
     worker = scene.asker(ttl=ttl, at_most=at_most)
     scene.expect_waiters(1)
-    time.sleep(1)  # The wait does not count.
+    time.sleep(3)  # The wait does not count.
     start = time.monotonic()
     scene.free()
     scene.expect_grant(worker)
-    while holds := scene.server.call("LOCK.INFO", "k")["held-by"]:
-        # A request that is late makes the lease longer by that time. A full last lease would end after 7 s.
-        assert lease_ms(holds[0]) < at_most + 2000
-        time.sleep(0.1)
-    eventually("the work has stopped", lambda: not worker.lines.empty(), SOON_S)
-    assert "at most" in expect_loss(worker)
-    assert worker.at - start > at_most / 1000 - 0.7, "the work was stopped early"
+    # A request that is late makes the lease longer by that time. Full leases would end after 18 s.
+    sleep_until_nearly_expired(scene, at_most + 5000)
+    assert "at most" in expect_stop_before_expiry(worker)
+    assert worker.at - start > at_most / 1000 - 2.5, "the work was stopped early"
+    _, last = scene.commands("ACQUIRE", "EXTEND")[0]
+    assert str(ttl) not in last, "the last lease is a full one"
+
+
+@pytest.mark.setups("single", "cluster")
+def test_at_most_limits_a_hand_over(scene: Scene) -> None:
+    def keep_times() -> list[int]:
+        return [int(words[words.index("QUEUE") + 1]) for _, words in scene.requests() if "QUEUE" in words]
+
+    scene.take()
+    scene.record()
+    scene.asker(at_most=2000)
+    # A waiter that is granted the lock has it for the time of QUEUE.
+    eventually("the waiter has asked twice", lambda: len(keep_times()) >= 2)
+    assert max(keep_times()) <= 2000

@@ -1,11 +1,10 @@
 """Nested locks."""
 
-import time
 from collections import Counter
 from typing import Any
 
 import pytest
-from scene import LONG, Scene, expect_crowd, finish, nest, start_crowd, timed
+from scene import LONG, Scene, expect_crowd, finish, nest, start_crowd, wait_in_vain
 from servers import eventually
 
 
@@ -42,7 +41,7 @@ def test_nested_shared(scene: Scene) -> None:
     finish(worker)
 
 
-@pytest.mark.setups("single")
+@pytest.mark.setups("single", "distant")
 def test_nested_until_the_limit_is_used_up(scene: Scene) -> None:
     worker = scene.holder("outer")
     shared, limited = "key=k shared=1", "key=k limit=2"
@@ -67,12 +66,11 @@ def test_nested_tasks_take_turns(scene: Scene) -> None:
     finish(worker)
 
 
-@pytest.mark.setups("single")
-@timed()
+@pytest.mark.setups("single", "distant")
 def test_nested_after_giving_up(scene: Scene) -> None:
     worker = scene.holder("outer")
     scene.take()
-    nest(worker, "taken", "key=k wait=100")
+    wait_in_vain(worker, "taken", 100, nested=True)
     scene.expect_empty_queue()
     scene.free()
     nest(worker, "ok", f"key=k wait=0 at_least={LONG}")
@@ -84,7 +82,7 @@ def test_nested_after_giving_up(scene: Scene) -> None:
 
 def test_nested_twice(scene: Scene) -> None:
     worker, key = scene.holder(), "{k}inner"
-    start = time.monotonic()
+    scene.record()
     for _ in range(3):
         scene.take(key)
         worker.send(f"lock key={key}")
@@ -92,8 +90,11 @@ def test_nested_twice(scene: Scene) -> None:
         assert waiter["owner"] == scene.hold()["owner"]
         scene.free(key)
         worker.read("inner ok")
-    with timed():
-        assert worker.at - start < 9, "a release with CANCEL has barred the owner"
+
+    def is_released_plainly() -> bool:
+        return any(waiter["owner"] in words and "CANCEL" not in words for _, words in scene.commands("RELEASE"))
+
+    eventually("a release does not bar the owner with CANCEL", is_released_plainly)
     finish(worker)
 
 
