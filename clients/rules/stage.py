@@ -1,0 +1,164 @@
+"""Plays the server, the caller and the clock to a puppet."""
+
+import math
+import subprocess
+from dataclasses import asdict, dataclass
+
+from history import BROKEN, NEVER, Command, History, Terms
+
+MAX_ORDERS = 20_000  # for one request
+TOKEN = "7"
+ERRORS = {
+    "LOADING": "the dataset is not in memory yet",
+    "MISCONF": "the server cannot save",
+    "NOPERM": "this user may not run the command",
+    "NOREPLICAS": "too few replicas",
+    "QUARANTINE": "no locks are granted for another {left} ms",
+    "UNBLOCKED": "the master has changed",
+    "WRONGTYPE": "Operation against a key holding the wrong kind of value",
+}
+
+
+@dataclass(frozen=True)
+class Server:
+    """How the server behaves for a while."""
+
+    fault: str = ""  # a key of ERRORS, BROKEN, or "gone" if it has lost the lock
+    is_taken: bool = False
+    delay: float = 3
+
+    def reply_to(self, command: Command) -> str:
+        if self.fault == "QUARANTINE" and command.verb == "ACQUIRE":
+            return "nil" if command.option("QUEUE") else self.fault
+        if self.fault not in ("", "gone", "QUARANTINE"):
+            return self.fault
+        if command.verb == "ACQUIRE":
+            return "nil" if self.is_taken else TOKEN
+        return "0" if self.fault == "gone" else "1"
+
+
+HEALTHY = Server()
+TAKEN = Server(is_taken=True)
+SILENT = Server(delay=math.inf)
+
+
+class Stage:
+    def __init__(self, puppet: "subprocess.Popen[str]") -> None:
+        assert puppet.stdin
+        assert puppet.stdout
+        self._input = puppet.stdin
+        self._output = puppet.stdout
+        self._clock = 0
+        self._origin = 0
+        self._orders = 0
+        self._unanswered: list[Command] = []
+        self.history = History(Terms())
+
+    @property
+    def time(self) -> int:
+        return self._clock - self._origin
+
+    def begin(self, terms: Terms, *, is_deaf: bool = False) -> None:
+        """Requests the lock with a new client that has held it once, and thus knows that the address is right."""
+        self._unanswered = []
+        self.tell("open", "deaf" if is_deaf else "")
+        self._ask(Terms())
+        self.serve(HEALTHY, 100)
+        self.tell("release")
+        self.serve(HEALTHY, 300)
+        self._ask(terms)
+
+    def finish(self, server: Server) -> History:
+        """Ends the request, gives the package the time for all that it may still do, and closes the client."""
+        history = self.history
+        if history.wait_end == NEVER:
+            self.tell("cancel")
+        for time in (1000, history.terms.ttl + 20_000):
+            if history.has("granted") and not history.has("release"):
+                self.tell("release")
+            self.serve(server, time)
+        history.add(self.time, "end", "")
+        self.serve(server, 5000)
+        self.history = History(Terms())
+        self.tell("close")
+        self.serve(HEALTHY, 1000)
+        return history
+
+    def serve(self, server: Server, duration: float) -> None:
+        end = self.time + duration
+        while self.time < end:
+            due = self._unanswered[0].sent.time + server.delay if self._unanswered else math.inf
+            if due <= self.time:
+                self.reply(server)
+            else:
+                self.tell("advance", f"{min(due, end) - self.time:.0f}")
+
+    def reply(self, server: Server) -> None:
+        """Answers the oldest command, if there is one."""
+        if not self._unanswered:
+            return
+        command = self._unanswered[0]
+        reply = server.reply_to(command)
+        if reply == BROKEN:
+            self._drop(command.connection)
+            self.tell("break", command.connection)
+            return
+        self._unanswered.remove(command)
+        command.reply = reply
+        command.met_quarantine = server.fault == "QUARANTINE"
+        if reply in ERRORS:
+            reply += " " + ERRORS[reply].format(left=900_000 - self.time)
+        command.answered = self.history.add(self.time, "reply", f"{command.connection} {reply}")
+        self._exchange(f"reply {command.connection} {reply}")
+
+    def notify(self) -> None:
+        """Sends a message to the channel that the package has named last."""
+        for command in reversed(self.history.commands):
+            if channel := command.option("NOTIFY"):
+                self.tell("notify", f"{channel} {command.words[2]}")
+                return
+
+    def tell(self, order: str, text: str = "") -> None:
+        if order != "advance":
+            self.history.add(self.time, order, text)
+        self._exchange(f"{order} {text}".strip())
+
+    def _ask(self, terms: Terms) -> None:
+        self.history = History(terms)
+        self._origin = self._clock
+        self._orders = 0
+        options = {name: value for name, value in asdict(terms).items() if value != math.inf}
+        self.tell("ask", " ".join(f"{name}={value}" for name, value in options.items() if value or name == "wait"))
+
+    def _exchange(self, order: str) -> None:
+        self._orders += 1
+        if self._orders > MAX_ORDERS:
+            raise RuntimeError("the package sends commands without end")
+        print(order, file=self._input, flush=True)
+        for line in self._output:
+            if not line[0].isdigit():
+                continue
+            clock, _, event = line.strip().partition(" ")
+            kind, _, text = event.partition(" ")
+            self._clock = int(clock)
+            if kind == "done":
+                return
+            self._record(kind, text)
+        raise RuntimeError(f"the puppet has ended after the order: {order}")
+
+    def _record(self, kind: str, text: str) -> None:
+        if kind == "closed":
+            self._drop(text)
+            return
+        event = self.history.add(self.time, kind, text)
+        if kind == "send":
+            connection, *words = text.split()
+            command = Command(connection, words, event)
+            self.history.commands.append(command)
+            self._unanswered.append(command)
+
+    def _drop(self, connection: str) -> None:
+        for command in [each for each in self._unanswered if each.connection == connection]:
+            self._unanswered.remove(command)
+            command.reply = BROKEN
+            command.answered = self.history.add(self.time, "unanswered", f"{connection} {command.words[0]}")
