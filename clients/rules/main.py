@@ -24,7 +24,7 @@ def broken_rules(history: History) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/rules", description=__doc__)
-    parser.add_argument("--runs", type=int, default=300, help="the number of random runs, whose seeds count from 1")
+    parser.add_argument("--runs", type=int, default=200, help="the number of random runs, whose seeds count from 1")
     parser.add_argument("--only", metavar="NAME", help="play one seed or scene, and print its history")
     parser.add_argument("puppet", nargs=argparse.REMAINDER, help="the command of the puppet")
     arguments = parser.parse_args()

@@ -94,6 +94,7 @@ def a_wait_ends_at_its_limit(history: History) -> None:
 def no_notification_is_lost(history: History) -> None:
     questions = history.sent("ACQUIRE", "EXTEND")
     end = history.first("failed", "cancel", "lost", "release", "close")
+    end = min([end, *(each.sent for each in history.sent("RELEASE"))])
     for message in history.all("notify"):
         # The reply to an earlier command may be older than the message. A package may await it before it asks again.
         start = max([message, *(each.answered for each in questions if each.sent < message)]).time

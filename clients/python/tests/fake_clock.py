@@ -1,5 +1,6 @@
 """A fake clock for threads. Only one thread runs at a time, and time passes only while all of them sleep."""
 
+import itertools
 import math
 import threading
 from collections.abc import Callable
@@ -21,14 +22,18 @@ class Interrupt(BaseException):
 class Sleeper:
     thread: threading.Thread
     is_ready: Callable[[], bool]
-    until: float
+    until: int
+    is_last: bool = False  # All other threads of the same instant run first.
     is_interrupted: bool = False
     gate: threading.Lock = field(default_factory=closed_gate)
 
+    def due(self) -> int:
+        return milliseconds if self.is_interrupted or self.is_ready() else max(self.until, milliseconds)
+
 
 milliseconds = 1_000_000
+_readings = itertools.count()
 _sleepers: list[Sleeper] = []
-_main_gate = closed_gate()
 
 
 class Thread(threading.Thread):
@@ -42,7 +47,7 @@ class Thread(threading.Thread):
         try:
             super().run()
         finally:
-            _main_gate.release()
+            _pass_turn()
 
     def interrupt(self) -> None:
         for sleeper in _sleepers:
@@ -50,39 +55,41 @@ class Thread(threading.Thread):
 
 
 def now(_clock: Any = None) -> float:
-    return milliseconds / 1000
+    """Each reading is a little later, because the package orders failures and new connections by their times."""
+    return milliseconds / 1000 + next(_readings) * 1e-10
+
+
+def jump(length: int) -> None:
+    """Moves the clock, but wakes no thread."""
+    global milliseconds, _readings
+    if length:
+        milliseconds += length
+        _readings = itertools.count()
 
 
 def sleep(seconds: float, is_ready: Callable[[], bool] = lambda: False) -> bool:
     """Lets the other threads run until the time has passed or the condition holds. Returns the condition."""
     if seconds > 0 and not is_ready():
-        sleeper = Sleeper(threading.current_thread(), is_ready, milliseconds + max(1, math.ceil(seconds * 1000 - 1e-6)))
-        _sleepers.append(sleeper)
-        _main_gate.release()
-        sleeper.gate.acquire()
-        if sleeper.is_interrupted:
-            raise Interrupt
+        length = max(1, math.ceil(seconds * 1000 - 0.001))
+        _await_turn(Sleeper(threading.current_thread(), is_ready, milliseconds + length))
     return is_ready()
-
-
-def jump(length: int) -> None:
-    """Moves the clock, but wakes no thread."""
-    global milliseconds
-    milliseconds += length
 
 
 def advance(length: int, should_stop: Callable[[], bool]) -> None:
     """Runs the threads until this time has passed, or until the first instant at which `should_stop` holds."""
-    end = milliseconds + length
-    while True:
-        if should_stop():
-            end = milliseconds
-        ready = [each for each in _sleepers if each.is_interrupted or each.is_ready()]
-        first = min(ready or _sleepers, key=lambda each: each.until, default=None)
-        if not first or (not ready and first.until > end):
-            return jump(end - milliseconds)
-        if not ready:
-            jump(max(0, int(first.until) - milliseconds))
-        _sleepers.remove(first)
-        first.gate.release()
-        _main_gate.acquire()
+    _await_turn(Sleeper(threading.current_thread(), should_stop, milliseconds + length, is_last=True))
+
+
+def _await_turn(sleeper: Sleeper) -> None:
+    _sleepers.append(sleeper)
+    _pass_turn()
+    sleeper.gate.acquire()
+    if sleeper.is_interrupted:
+        raise Interrupt
+
+
+def _pass_turn() -> None:
+    first = min(_sleepers, key=lambda each: (each.due(), each.is_last))
+    jump(first.due() - milliseconds)
+    _sleepers.remove(first)
+    first.gate.release()

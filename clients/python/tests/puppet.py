@@ -105,7 +105,7 @@ class Puppet:
         try:
             self.hold = self.locks.acquire("seat:42", **options)
         except (Exception, fake_clock.Interrupt) as error:
-            return say("failed", repr(error))
+            return say("failed", type(error).__name__, error)
         say("granted", self.hold.token)
         self.hold.wait_lost()
         try:
@@ -121,7 +121,7 @@ class Puppet:
         except LockLost:
             say("released lost")
         except Exception as error:
-            say("released error", repr(error))
+            say("released error", error)
 
 
 def start(job: Callable[[], None]) -> fake_clock.Thread:
