@@ -5,6 +5,15 @@ from dataclasses import dataclass, field
 
 KEY = "seat:42"
 BROKEN = "broken"  # stands for the reply of a command whose connection has ended
+ERRORS = {
+    "LOADING": "the dataset is not in memory yet",
+    "MISCONF": "the server cannot save",
+    "NOPERM": "this user may not run the command",
+    "NOREPLICAS": "too few replicas",
+    "QUARANTINE": "the server grants no locks",
+    "UNBLOCKED": "the master has changed",
+    "WRONGTYPE": "Operation against a key holding the wrong kind of value",
+}
 
 
 @dataclass(frozen=True)

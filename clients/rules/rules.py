@@ -5,13 +5,13 @@ import math
 import re
 from collections.abc import Callable
 
-from history import BROKEN, KEY, NEVER, Command, Event, History, valid_until
+from history import BROKEN, ERRORS, KEY, NEVER, Command, Event, History, valid_until
 
 ROUNDING = 3
 SOON = 350  # includes the 250 ms that a package may pause before it replaces a connection
 SECOND = 1000 + SOON
 PATIENCE = 6000  # after which a package has repeated a command that has no reply
-TEMPORARY = (BROKEN, "LOADING", "NOREPLICAS", "UNBLOCKED")
+TEMPORARY = (BROKEN, "LOADING", "MISCONF", "NOREPLICAS", "UNBLOCKED")
 
 RULES: list[Callable[[History], None]] = []
 
@@ -33,6 +33,11 @@ def after(history: History, time: float, delay: float) -> float:
 def logs(history: History, start: Event, end: Event = NEVER) -> list[str]:
     """Returns the warnings between two events, except for the report of a loss."""
     return [log.text for log in history.all("log") if start < log < end and not re.search(r"\blost\b", log.text)]
+
+
+def names(text: str, error: str) -> bool:
+    """Some client libraries remove the first word of an error."""
+    return error in text or ERRORS[error] in text
 
 
 def is_prompt(command: Command) -> bool:
@@ -204,7 +209,7 @@ def a_release_is_repeated_until_the_lease_ends(history: History) -> None:
         if is_awaited and not releases:
             return
     assert releases
-    if all(each.reply in (*TEMPORARY, "MISCONF", "") for each in releases):
+    if all(each.reply in (*TEMPORARY, "") for each in releases):
         last = releases[-1]
         limit = min(after(history, last.answered.time, SECOND), after(history, last.sent.time, PATIENCE))
         assert limit >= end, last.sent
@@ -232,7 +237,7 @@ def a_failed_release_is_logged_once(history: History) -> None:
     if has_failed and history.first("released").text == "ok" and not history.has("close"):
         assert warnings
         if all(each.is_refused and is_prompt(each) for each in releases):
-            assert any(each.reply in warnings[0] for each in releases), "the warning lacks the cause"
+            assert any(names(warnings[0], each.reply) for each in releases), "the warning lacks the cause"
 
 
 @rule
@@ -245,8 +250,10 @@ def a_failed_extension_is_logged_but_not_each_time(history: History) -> None:
     series = [reply for reply, _ in itertools.groupby(replies)]
     errors = {each.reply for each in extensions if each.is_refused and not each.says_gone}
     for error in errors:
-        assert sum(error in text for text in warnings) <= series.count(error), error
-    if any(each.reply in errors and is_prompt(each) and each.answered.time < history.hold_end.time for each in extensions):
+        assert sum(names(text, error) for text in warnings) <= series.count(error), error
+    if any(
+        each.reply in errors and is_prompt(each) and each.answered.time < history.hold_end.time for each in extensions
+    ):
         assert warnings
 
 
@@ -276,5 +283,4 @@ def a_wait_that_ends_after_errors_names_one(history: History) -> None:
     requests = history.sent("ACQUIRE")
     if failed == history.wait_end and requests and all(each.is_refused and is_prompt(each) for each in requests):
         texts = [failed.text, *(log.text for log in history.all("log"))]
-        causes = {"QUARANTINE": "QUARANTINE|grants no locks"}
-        assert any(re.search(causes.get(each.reply, each.reply), text) for each in requests for text in texts)
+        assert any(names(text, each.reply) for each in requests for text in texts)

@@ -4,19 +4,10 @@ import math
 import subprocess
 from dataclasses import asdict, dataclass
 
-from history import BROKEN, NEVER, Command, History, Terms
+from history import BROKEN, ERRORS, NEVER, Command, History, Terms
 
 MAX_ORDERS = 20_000  # for one request
 TOKEN = "7"
-ERRORS = {
-    "LOADING": "the dataset is not in memory yet",
-    "MISCONF": "the server cannot save",
-    "NOPERM": "this user may not run the command",
-    "NOREPLICAS": "too few replicas",
-    "QUARANTINE": "no locks are granted for another {left} ms",
-    "UNBLOCKED": "the master has changed",
-    "WRONGTYPE": "Operation against a key holding the wrong kind of value",
-}
 
 
 @dataclass(frozen=True)
@@ -107,7 +98,8 @@ class Stage:
         command.reply = reply
         command.met_quarantine = server.fault == "QUARANTINE"
         if reply in ERRORS:
-            reply += " " + ERRORS[reply].format(left=900_000 - self.time)
+            countdown = f" for another {900_000 - self.time} ms" if reply == "QUARANTINE" else ""
+            reply += f" {ERRORS[reply]}{countdown}"
         command.answered = self.history.add(self.time, "reply", f"{command.connection} {reply}")
         self._exchange(f"reply {command.connection} {reply}")
 
