@@ -17,6 +17,7 @@ from redis.connection import DefaultParser
 from redislock import Hold, LockLost, Locks
 from redislock._background import Wakeup
 
+parse_error: Callable[[str], Exception] = DefaultParser.parse_error
 events: list[str] = []
 wires: list["Wire"] = []
 
@@ -69,7 +70,7 @@ class Wire(redis.Connection):
         if text == "nil":
             self.replies.append(None)
         else:
-            self.replies.append(int(text) if text.isdigit() else DefaultParser.parse_error(text))
+            self.replies.append(int(text) if text.isdigit() else parse_error(text))
 
 
 class Puppet:
