@@ -47,10 +47,13 @@ type (
 )
 
 // Redsync creates mutexes on one server, or on several independent servers.
-type Redsync struct{ pools []redis.Pool }
+type Redsync struct {
+	pools       []redis.Pool
+	foreignKeys *foreignKeys
+}
 
 // New returns a Redsync that uses the given connection pools. Each connection pool must connect to a different server.
-func New(pools ...redis.Pool) *Redsync { return &Redsync{pools: pools} }
+func New(pools ...redis.Pool) *Redsync { return &Redsync{pools: pools, foreignKeys: &foreignKeys{}} }
 
 // NewMutex returns a mutex for the key with this name.
 func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
@@ -63,6 +66,7 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 		timeoutFactor: 0.05,
 		genValue:      genValue,
 		pools:         r.pools,
+		foreignKeys:   r.foreignKeys,
 		quorum:        len(r.pools)/2 + 1,
 	}
 	for _, option := range options {
@@ -106,8 +110,8 @@ func WithDriftFactor(factor float64) Option {
 }
 
 // WithTimeoutFactor sets the maximum time to wait for a reply, as a fraction of the lease. The default is 0.05. With a
-// single server, the limit applies only to Lock and TryLock, and only if the option ContextTimeoutEnabled of go-redis
-// is set. For the other methods, set the timeouts of the Redis client.
+// single server, the limit applies only to Lock and TryLock. It then limits the wait for a connection, but the reply
+// only if the option ContextTimeoutEnabled of go-redis is set. For the other methods, set the timeouts of the client.
 func WithTimeoutFactor(factor float64) Option {
 	return OptionFunc(func(m *Mutex) { m.timeoutFactor = factor })
 }

@@ -133,6 +133,9 @@ func TestTheDocumentedUsageRunsWithTheNewImportPath(t *testing.T) {
 	}
 }
 
+// manyTries lasts for a minute with a delay of 2 ms.
+const manyTries = 30_000
+
 // count increments a counter 100 times, each time under a lock from newMutex, and checks that no increment is lost.
 // If a mutex has a fencing token, it must be larger than the one before.
 func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
@@ -142,10 +145,11 @@ func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 		group.Add(1)
 		go func() {
 			defer group.Done()
-			for done := 0; done < 10; {
+			for range 10 {
 				mutex := newMutex(worker)
-				if mutex.Lock() != nil {
-					continue // all tries used up
+				if err := mutex.Lock(); err != nil {
+					t.Error(err)
+					return
 				}
 				if m, ok := mutex.(*redsync.Mutex); ok && latest.Swap(m.Token()) >= m.Token() {
 					t.Errorf("token %d is not larger than the one before", m.Token())
@@ -153,7 +157,6 @@ func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 				hits, _ := s.Get(t.Context(), "hits").Int()
 				s.Set(t.Context(), "hits", hits+1, 0)
 				unlock(t, mutex)
-				done++
 			}
 		}()
 	}
@@ -169,10 +172,12 @@ func TestOldAndNewProgramsExcludeEachOther(t *testing.T) {
 	old := upstream.New(goredis.NewPool(servers[0].Client))
 	count(t, servers[0], func(worker int) mutex {
 		if worker%2 == 0 {
-			return old.NewMutex("key", upstream.WithExpiry(10*time.Minute), upstream.WithRetryDelay(2*time.Millisecond))
+			return old.NewMutex("key", upstream.WithExpiry(10*time.Minute), upstream.WithTries(manyTries),
+				upstream.WithRetryDelay(2*time.Millisecond))
 		}
 		sameValue := redsync.WithGenValueFunc(func() (string, error) { return "web-3", nil }) // must not share the lock
-		return rs.NewMutex("key", patient, sameValue, redsync.WithRetryDelay(2*time.Millisecond))
+		return rs.NewMutex("key", patient, sameValue, redsync.WithTries(manyTries),
+			redsync.WithRetryDelay(2*time.Millisecond))
 	})
 }
 
@@ -212,7 +217,7 @@ func TestConfirmedGrants(t *testing.T) {
 	if ok, err := m.Unlock(); ok || err != redsync.ErrLockAlreadyExpired {
 		t.Error(ok, err)
 	}
-	count(t, master, func(int) mutex { return rs.NewMutex("key") })
+	count(t, master, func(int) mutex { return rs.NewMutex("key", patient, redsync.WithTries(400)) })
 
 	err := redsync.New(goredis.NewPool(master.Client)).NewMutex("key").TryLock()
 	if err == nil || !strings.Contains(err.Error(), "redsync/goredis") {
@@ -499,35 +504,27 @@ func TestSeveralServersGrantRisingTokens(t *testing.T) {
 	t.Parallel()
 	servers, rs := start(t, 3)
 	delay := redsync.WithRetryDelayFunc(func(int) time.Duration { return rand.N(20 * time.Millisecond) })
-	count(t, servers[0], func(int) mutex { return rs.NewMutex("key", patient, delay) })
+	count(t, servers[0], func(int) mutex { return rs.NewMutex("key", patient, delay, redsync.WithTries(manyTries)) })
 }
 
-// The default tries last about five seconds. A busy machine can need longer, so only one of ten rounds must succeed.
 func TestManyCallersGetALockThatIsHeldBriefly(t *testing.T) {
 	_, rs := start(t, 1)
-	var failures atomic.Int64
-	for round := range 10 {
-		failures.Store(0)
-		var callers sync.WaitGroup
-		for range 100 {
-			callers.Add(1)
-			go func() {
-				defer callers.Done()
-				mutex := rs.NewMutex(fmt.Sprint("key:", round))
-				if mutex.Lock() != nil {
-					failures.Add(1)
-					return
-				}
-				time.Sleep(time.Millisecond)
-				if ok, _ := mutex.Unlock(); !ok {
-					failures.Add(1)
-				}
-			}()
-		}
-		callers.Wait()
-		if failures.Load() == 0 {
-			return
-		}
+	var callers sync.WaitGroup
+	for range 100 {
+		callers.Add(1)
+		go func() {
+			defer callers.Done()
+			// The default tries last about five seconds, and a busy machine can need longer.
+			mutex := rs.NewMutex("key", patient, redsync.WithTries(400))
+			if err := mutex.Lock(); err != nil {
+				t.Error(err)
+				return
+			}
+			time.Sleep(time.Millisecond)
+			if ok, err := mutex.Unlock(); !ok || err != nil {
+				t.Error(ok, err)
+			}
+		}()
 	}
-	t.Errorf("%d callers have failed in the last round", failures.Load())
+	callers.Wait()
 }

@@ -12,6 +12,12 @@ import (
 	"github.com/go-redsync/redsync/v4/redis"
 )
 
+// errForeign stands for WRONGTYPE, which callers get as ErrTaken.
+var errForeign = errors.New("the key holds other data, or a lock of the original redsync (WRONGTYPE)")
+
+// isTaken reports whether a majority of the servers have answered that the lock is not the caller's.
+func isTaken(err error) bool { return errors.As(err, new(*ErrTaken)) }
+
 // ask sends a command to all servers at the same time, and returns the positive replies by server index. It does not
 // wait for the last replies if a majority has already granted the same token.
 func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]int64, error) {
@@ -32,7 +38,7 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 	for node, pool := range m.pools {
 		send := func() {
 			number, err := eval(limited, pool, args)
-			if acquires && err == nil {
+			if acquires && (err == nil || err == errForeign) {
 				m.unanswered.Add(-1)
 			}
 			replies <- reply{node, number, err}
@@ -56,6 +62,10 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 	for open := len(m.pools); open > 0; open-- {
 		select {
 		case r := <-replies:
+			if r.err == errForeign {
+				m.metForeignKey = true
+				r.err = nil
+			}
 			switch {
 			case r.err != nil:
 				errs = errors.Join(errs, &RedisError{Node: r.node, Err: r.err})
@@ -173,7 +183,7 @@ func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
 		if args[1] == "LOCK.FENCE" {
 			return 1, nil
 		}
-		return 0, nil
+		return 0, errForeign
 	case strings.Contains(err.Error(), "redislock.confirm-grants waits"):
 		return 0, fmt.Errorf("this server needs a pool of redis-lock's package redsync/goredis: %w", err)
 	case strings.HasPrefix(err.Error(), "ERR unknown command"),
