@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -138,12 +139,12 @@ func TestAClientThatConnectsThroughAHookOrIsWrapped(t *testing.T) {
 	outlast(t, client, func() {})
 	redirected := closing(t, redis.NewClient(&redis.Options{Addr: startServer(t).address}))
 	redirected.AddHook(hook{address: s.address})
-	eventually(t, "the client answers in time to undo the loss that the second pool reports", func() bool {
-		return redislock.New(redirected).Do(t.Context(), "other", func(context.Context, int64) error {
-			time.Sleep(ttl / 2)
-			return nil
-		}, redislock.WithTTL(ttl)) == nil
-	})
+	locks := closing(t, redislock.New(redirected))
+	locks.SetSecondOpinionTimeout(ttl)
+	check(t, locks.Do(t.Context(), "other", func(context.Context, int64) error {
+		time.Sleep(ttl) // The second pool reports a loss, and the user's client refutes it.
+		return nil
+	}, redislock.WithTTL(ttl)))
 	outlast(t, struct{ *redis.Client }{s.Client}, func() {})
 }
 
@@ -214,4 +215,94 @@ func TestAFrozenServerDoesNotKeepTheCaller(t *testing.T) {
 		check(t, s.process.Process.Signal(syscall.SIGCONT))
 		check(t, locks.Do(t.Context(), "key", nothing, redislock.WithWait(20*time.Second)))
 	}
+}
+
+// stalled is a connection whose commands wait while the gate is locked.
+type stalled struct {
+	net.Conn
+	gate *sync.RWMutex
+}
+
+func (s stalled) Write(data []byte) (int, error) {
+	s.gate.RLock()
+	defer s.gate.RUnlock()
+	return s.Conn.Write(data)
+}
+
+// The server pauses, and accepts no connection afterwards. The user's pool is busy, so only one connection can extend.
+func TestTheSecondPoolOutlastsAPauseOfAFullServer(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	var gate sync.RWMutex
+	client := closing(t, redis.NewClient(&redis.Options{
+		PoolSize: 1, ReadTimeout: time.Hour,
+		Dialer: func(context.Context, string, string) (net.Conn, error) {
+			conn, err := net.Dial("tcp", s.address)
+			return stalled{conn, &gate}, err
+		},
+	}))
+	work := lock(t, t.Context(), closing(t, redislock.New(client)).Mutex("key", redislock.WithTTL(15*time.Second)))
+	occupy(t, client)()
+	s.awaitExtension(t)
+	check(t, s.ConfigSet(t.Context(), "maxclients", "1").Err())
+	gate.Lock()
+	eventually(t, "the package tries another connection", func() bool {
+		return s.InfoMap(t.Context(), "stats").Item("Stats", "rejected_connections") != "0"
+	})
+	time.Sleep(4 * time.Second) // A pool that is dropped closes after 3 s.
+	before := s.calls(t, "lock.extend")
+	gate.Unlock()
+	eventually(t, "the lease is extended twice", func() bool { return s.calls(t, "lock.extend") >= before+2 })
+	check(t, context.Cause(work))
+}
+
+func TestIdleConnectionsOutlastAPause(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address, ReadTimeout: time.Hour}))
+	first, second := client.Conn(), client.Conn()
+	ids := []int64{first.ClientID(t.Context()).Val(), second.ClientID(t.Context()).Val()}
+	check(t, errors.Join(first.Close(), second.Close())) // returns them to the pool
+	check(t, s.process.Process.Signal(syscall.SIGSTOP))
+	done := inBackground(t.Context(), closing(t, redislock.New(client)), "key", longLease)
+	eventually(t, "the request is repeated on a new connection", func() bool { return client.PoolStats().Misses > 2 })
+	check(t, s.process.Process.Signal(syscall.SIGCONT))
+	check(t, <-done)
+	for _, id := range ids {
+		if list, err := s.Do(t.Context(), "CLIENT", "LIST", "ID", id).Text(); list == "" {
+			t.Error("a connection was closed ", err)
+		}
+	}
+}
+
+func TestTheFirstRequestHasTimeToConnect(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	for _, wait := range []time.Duration{0, time.Millisecond} {
+		client := closing(t, redis.NewClient(&redis.Options{
+			DialTimeout: time.Hour,
+			Dialer: func(context.Context, string, string) (net.Conn, error) {
+				time.Sleep(ttl)
+				return net.Dial("tcp", s.address)
+			},
+		}))
+		locks := closing(t, redislock.New(client, redislock.WithTTL(ttl), redislock.WithWait(wait)))
+		check(t, locks.Do(t.Context(), fmt.Sprint(wait), nothing))
+	}
+}
+
+func TestTimeoutsBeforeTheFirstReplyDoNotEndAWait(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	var dials atomic.Int64
+	client := closing(t, redis.NewClient(&redis.Options{
+		PoolSize: 100, DialerRetries: 1,
+		Dialer: func(context.Context, string, string) (net.Conn, error) {
+			if dials.Add(1) <= 10 {
+				return nil, os.ErrDeadlineExceeded
+			}
+			return net.Dial("tcp", s.address)
+		},
+	}))
+	lock(t, t.Context(), closing(t, redislock.New(client)).Mutex("key"))
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -19,18 +17,17 @@ func TestAnExpiredLeaseKeepsBothErrorsAndIsLogged(t *testing.T) {
 	t.Parallel()
 	s, failed := startServer(t), errors.New("the job has failed")
 	s.forbid(t, "lock.extend")
-	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	check(t, err)
-	logger := redislock.WithLogger(slog.New(slog.NewTextHandler(closing(t, file), nil)))
-	err = redislock.New(s.Client, logger).Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
+	logger, logged := logFile(t)
+	err := redislock.New(s.Client, logger).Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
 		<-ctx.Done()
 		return failed
 	}, redislock.WithTTL(ttl))
 	expectKind(t, err, redislock.ErrLost, failed)
-	log, err := os.ReadFile(file.Name())
-	check(t, err)
-	if !strings.Contains(string(log), `level=WARN msg="redislock: a lease could not be extended" keys=[key]`) {
-		t.Error(string(log))
+	const warning = `level=WARN msg="redislock: a lease could not be extended" keys=[key]`
+	eventually(t, "the error is logged", func() bool { return logged(warning) > 0 })
+	// The loss names the error too.
+	if count := logged("NOPERM") - logged("LOCK.EXTEND was: NOPERM"); count != 1 {
+		t.Error(count, " warnings")
 	}
 }
 

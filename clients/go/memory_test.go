@@ -45,6 +45,22 @@ func TestMemoryServesWaitersInOrder(t *testing.T) {
 	}
 }
 
+// After 5 s, a waiter asks once without QUEUE.
+func TestMemoryKeepsThePositionOfALongWait(t *testing.T) {
+	t.Parallel()
+	locks := redislock.NewMemoryLocks(longLease)
+	first := locks.Mutex("k", redislock.WithShared())
+	lock(t, t.Context(), first)
+	writer := inBackground(t.Context(), locks.Client, "k")
+	eventually(t, "the writer waits", func() bool {
+		return locks.Do(t.Context(), "k", nothing, redislock.WithShared(), redislock.WithWait(0)) != nil
+	})
+	time.Sleep(2 * time.Second) // Otherwise, both waiters would lose their positions at the same time.
+	expectTaken(t, locks, "k", redislock.WithShared(), redislock.WithWait(4*time.Second))
+	check(t, first.Unlock())
+	check(t, <-writer)
+}
+
 func TestMemoryHasKeysSharedHoldersAndLimits(t *testing.T) {
 	locks := redislock.NewMemoryLocks(redislock.WithWait(0))
 	lock(t, t.Context(), locks.Mutex("a", redislock.WithKeys("b")))

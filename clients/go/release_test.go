@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,19 +49,21 @@ func TestOnlyAnUnansweredRequestIsCancelled(t *testing.T) {
 	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	var requests atomic.Int64
 	client.AddHook(hook{before: func(_ context.Context, cmd redis.Cmder) {
 		if cmd.Name() == "lock.release" {
 			releases <- cmd.Args()
 		} else if cmd.Args()[1] == "unanswered" {
 			cancel()
 			<-t.Context().Done()
+		} else if cmd.Name() == "lock.acquire" {
+			requests.Add(1)
 		}
 	}})
-	// On a busy machine, the package can repeat a request, and must then cancel it.
-	eventually(t, "a release has no CANCEL", func() bool {
-		check(t, redislock.New(client).Do(t.Context(), "free", nothing))
-		return !slices.Contains(<-releases, "CANCEL")
-	})
+	check(t, redislock.New(client).Do(t.Context(), "free", nothing))
+	if slices.Contains(<-releases, "CANCEL") { // On a busy machine, the package can repeat a request.
+		eventually(t, "the cancelled request was repeated", func() bool { return requests.Load() > 1 })
+	}
 	expectKind(t, redislock.New(client).Do(ctx, "unanswered", nothing), context.Canceled)
 	eventually(t, "the request is cancelled", func() bool {
 		select {
@@ -98,4 +101,5 @@ func TestALockOfAnotherKindIsTakenAndKeepsTheErrorOfTheServer(t *testing.T) {
 	if !errors.Is(err, redislock.ErrTaken) || !redis.HasErrorPrefix(err, "WRONGTYPE") {
 		t.Error(err)
 	}
+	expectError(t, err, "holds other data, or is held by a client of another kind (WRONGTYPE)")
 }
