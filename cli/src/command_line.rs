@@ -8,7 +8,8 @@ use clap::error::Error;
 use clap::{ArgMatches, CommandFactory, Parser};
 use std::ffi::OsString;
 
-const TIME_FLAGS: [&str; 7] = ["-w", "-t", "--wait", "--ttl", "--grace", "--at-least", "--at-most"];
+const TIME_FLAGS: [&str; 8] =
+    ["-w", "-t", "--wait", "--ttl", "--grace", "--at-least", "--at-most", "--connect-timeout"];
 const NO_SEPARATOR: &str =
     "`--` is missing before the job: redis-lock run [OPTIONS] <KEY>... -- <COMMAND>...";
 

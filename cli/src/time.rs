@@ -14,3 +14,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     }
     humantime::parse_duration(text).map_err(|error| error.to_string())
 }
+
+pub fn parse_positive(text: &str) -> Result<Duration, String> {
+    Some(parse(text)?).filter(|time| !time.is_zero()).ok_or("it must be above 0".to_owned())
+}

@@ -111,7 +111,8 @@ def test_release_needs_no_replica(site: Site) -> None:
 
 def test_run_reports_no_loss_if_no_replica_confirms_its_release(site: Site) -> None:
     job = f"redis-cli -p {site.server.port} CONFIG SET redislock.confirm-grants yes"
-    assert "may stay until its lease ends" in site.shell(f"redis-lock run --ttl 10m k -- {job}").stderr
+    # The repeat of the release finds the lock free.
+    assert "lost" not in site.shell(f"redis-lock run --ttl 10m k -- {job}").stderr
     eventually("the lock is free", lambda: site.server.call("DBSIZE") == 0)
 
 

@@ -5,6 +5,7 @@ use super::warnings;
 use crate::address::{Address, Kind};
 use crate::args::{CONFLICT, Run};
 use crate::clock::now;
+use crate::connect_timeout;
 use crate::failure::{Failure, NO_SERVER, Result};
 use crate::output::Output;
 use crate::server::{check_login, find_masters};
@@ -25,16 +26,19 @@ pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<
     let explain_wait = async {
         sleep(Duration::from_millis(500)).await;
         // The package would wait until the key is deleted, whatever data it holds.
-        match obstacle::find(address, &args.keys).await {
+        let has_named_value = match obstacle::find(address, &args.keys).await {
             Some(Obstacle::Data(kind)) => return holds_data(&kind),
             Some(Obstacle::Value) if !args.no_wait => {
                 out.warn(&format!("{}: waiting, but {NO_LOCK}", args.keys.join(" ")));
+                true
             }
-            _ => {}
-        }
+            _ => false,
+        };
         let progress = out.progress("waiting for the lock");
         while let Some(warning) = warnings.recv().await {
-            progress.suspend(|| out.warn(&warning));
+            if !(has_named_value && warning.contains("WRONGTYPE")) {
+                progress.suspend(|| out.warn(&warning));
+            }
         }
         std::future::pending().await
     };
@@ -47,7 +51,8 @@ pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<
 
 fn lock(address: &Address, args: &Run) -> Result<Lock> {
     let program = Path::new(&args.job[0]).file_name().unwrap_or_default().to_string_lossy();
-    let mut lock = address.client()?.locks(&args.keys).ttl(args.ttl);
+    let client = address.client()?.connect_timeout(connect_timeout::of_lock());
+    let mut lock = client.locks(&args.keys).ttl(args.ttl);
     lock = lock.name(args.owner.as_deref().unwrap_or(&program));
     lock = lock.at_least(args.at_least.unwrap_or_default());
     lock = lock.at_most(args.at_most.unwrap_or(Duration::MAX));
@@ -60,7 +65,7 @@ fn lock(address: &Address, args: &Run) -> Result<Lock> {
 async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guard> {
     let lock = lock(address, args)?;
     let wait = args.wait.or(args.no_wait.then_some(Duration::ZERO));
-    // The package gives up at once if it has never reached a master, but a failover may be under way.
+    // The package gives up at once if no master has ever accepted it, but a failover may be under way.
     let can_fail_over = matches!(address.kind, Kind::Sentinel { .. } | Kind::Cluster);
     let patience = if can_fail_over { MAX_FAILOVER } else { Duration::ZERO };
     let patience = wait.unwrap_or(patience).min(patience);

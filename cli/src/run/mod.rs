@@ -19,6 +19,7 @@ mod watcher;
 use crate::address::Address;
 use crate::args::Run;
 use crate::clock::now;
+use crate::connect_timeout;
 use crate::failure::{Failure, LOST, Result};
 use crate::output::Output;
 use crate::server::{explain, masters};
@@ -37,6 +38,8 @@ use tokio::signal::unix::{SignalKind, signal};
 const MIN_TTL: Duration = Duration::from_millis(500);
 /// How often to check for changes that raise no signal, such as an extended lease.
 const TICK: Duration = Duration::from_millis(100);
+/// The time for the reply to a release, after its connection is open or a signal has arrived.
+const LAST_TRY: Duration = Duration::from_millis(500);
 /// The interval after SIGKILL. Each check then reads all processes of the machine.
 const AFTER_KILL: Duration = Duration::from_millis(10);
 
@@ -102,18 +105,30 @@ async fn hold(
         Err(error) => (Err(cannot_start(error.into())), false),
     };
     let owner = guard.owner().clone();
-    let released = guard.release().await;
+    // The repeats of a release end with this process, and a release may need a new connection.
+    let mut release = std::pin::pin!(guard.release_within(connect_timeout::of_lock() + LAST_TRY));
+    let released = tokio::select! {
+        released = &mut release => Some(released),
+        _ = signals.next_end() => tokio::time::timeout(LAST_TRY, release).await.ok(),
+    };
     if !has_started
         && args.at_least.is_some()
         && let Err(failure) = release_early(address, &args.keys, &owner)
     {
         out.warn(&format!("the lock may stay until --at-least ends: {}", failure.message));
     }
-    match released {
-        Err(error) if error.kind() == ErrorKind::Lost => return result.and(Err(error.into())),
-        Err(error) => out.warn(&format!("the lock may stay until its lease ends: {error}")),
-        Ok(()) => {}
-    }
+    let cause = match released {
+        Some(Ok(())) => return result,
+        Some(Err(error)) if error.kind() == ErrorKind::Lost => {
+            return result.and(Err(error.into()));
+        }
+        Some(Err(error)) => error.to_string(),
+        None => "a signal has ended the wait for it".to_owned(),
+    };
+    let keys = args.keys.join(" ");
+    out.warn(&format!(
+        "{keys}: the release failed, so the lock may stay until its lease ends: {cause}"
+    ));
     result
 }
 

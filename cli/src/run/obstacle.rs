@@ -4,6 +4,7 @@
 //! wait for it, or several hosts may each have won a minority of independent servers.
 
 use crate::address::{Address, Kind};
+use crate::connect_timeout;
 use crate::locks::Fields;
 use crate::server::{Server, find_masters};
 use redis_lock_client::redis::{Connection, ConnectionInfo, cmd};
@@ -30,15 +31,16 @@ pub enum Obstacle {
 /// Returns `None` if no server tells, for example because this user may not send LOCK.INFO.
 pub async fn find(address: &Arc<Address>, keys: &[String]) -> Option<Obstacle> {
     let needed = if let Kind::Majority = address.kind { address.hosts.len() / 2 + 1 } else { 1 };
+    let patience = PATIENCE.max(connect_timeout::of_query());
     let address = Arc::clone(address);
-    let masters = timeout(PATIENCE, spawn_blocking(move || find_masters(&address))).await;
+    let masters = timeout(patience, spawn_blocking(move || find_masters(&address))).await;
     let mut requests = JoinSet::new();
     for host in masters.ok()?.ok()?.ok()? {
         let keys = keys.to_vec();
         requests.spawn_blocking(move || ask(&host, &keys));
     }
     let mut obstacles = Vec::new();
-    while let Ok(Some(joined)) = timeout(PATIENCE, requests.join_next()).await {
+    while let Ok(Some(joined)) = timeout(patience, requests.join_next()).await {
         let Ok(Some(obstacle)) = joined else { continue };
         if obstacles.iter().filter(|it| **it == obstacle).count() + 1 == needed {
             return Some(obstacle);

@@ -1,13 +1,12 @@
 //! Logs in, and names the likely cause of a refusal. No message contains the user or the password:
 //! in `redis://secret@host`, the user is the password.
 
+use crate::connect_timeout;
 use crate::failure::{Failure, NO_SERVER};
 use redis_lock_client::redis::{
     Client, Connection, ConnectionInfo, ErrorKind, RedisError, RedisResult, cmd,
 };
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
 const FAILED: &str = "the login failed";
 
 /// The kind of server that the program talks to, and how a user supplies its password.
@@ -31,9 +30,10 @@ pub fn connect(host: &ConnectionInfo) -> RedisResult<Connection> {
     // refuses a login with a password.
     let named = login.clone().set_username(login.username().unwrap_or("default"));
     let client = Client::open(host.clone().set_redis_settings(named))?;
-    let mut connection = client.get_connection_with_timeout(TIMEOUT)?;
+    let timeout = connect_timeout::of_query();
+    let mut connection = client.get_connection_with_timeout(timeout)?;
     if login.password().is_none() {
-        connection.set_read_timeout(Some(TIMEOUT))?;
+        connection.set_read_timeout(Some(timeout))?;
         // Every user may send HELLO, but only after a login.
         match cmd("HELLO").exec(&mut connection) {
             Err(error) if matches!(error.code(), None | Some("NOAUTH")) => return Err(error),

@@ -158,13 +158,34 @@ async fn crowd(lock: impl Fn(String) -> Lock, line: String) {
 fn client(arguments: &str) -> Result<Client, Failure> {
     let ports = value(arguments, "ports").ok_or("no ports")?.split(',');
     let mut urls: Vec<_> = ports.map(|port| format!("redis://127.0.0.1:{port}")).collect();
-    Ok(match value(arguments, "setup") {
-        Some("sentinel") => {
+    let client = match (value(arguments, "setup"), value(arguments, "tls")) {
+        (Some("sentinel"), _) => {
             Client::sentinel(SentinelClient::build(urls, "main", None, SentinelServerType::Master)?)
         }
-        Some("cluster") => Client::cluster(urls)?,
-        _ => Client::open(urls.remove(0))?,
+        (Some("cluster"), _) => Client::cluster(urls)?,
+        (_, Some(authority)) => open_with_tls(&urls[0], authority)?,
+        (_, None) => Client::open(urls.remove(0))?,
+    };
+    Ok(match number(arguments, "connect_timeout") {
+        Some(ms) => client.connect_timeout(Duration::from_millis(ms)),
+        None => client,
     })
+}
+
+#[cfg(feature = "tls")]
+fn open_with_tls(url: &str, authority: &str) -> Result<Client, Failure> {
+    let url = url.replace("redis://", "rediss://");
+    // This opens no connection, but chooses the cryptography.
+    Client::open(url.as_str())?;
+    let root_cert = Some(std::fs::read(authority)?);
+    let certificates = redis::TlsCertificates { client_tls: None, root_cert };
+    let redis = redis::Client::build_with_tls(url, certificates)?;
+    Ok(Client::open(redis.get_connection_info().clone())?)
+}
+
+#[cfg(not(feature = "tls"))]
+fn open_with_tls(_: &str, _: &str) -> Result<Client, Failure> {
+    Err("build the worker with the feature tls".into())
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -40,6 +40,10 @@ pub(crate) struct BootTime(pub Duration);
 impl BootTime {
     /// Returns the current time.
     pub fn now() -> Self {
+        #[cfg(test)]
+        if let Some(time) = crate::puppet::clock::read() {
+            return Self(time);
+        }
         Self(read_clock())
     }
 

@@ -1,23 +1,23 @@
 //! A connection to one server.
 
+use crate::address::IntoAddress;
+use crate::background::Background;
 use crate::clock::{BootTime, sleep_until};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::mutex::lock;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{
-    AsyncConnectionConfig, Cmd, ConnectionInfo, IntoConnectionInfo, ProtocolVersion, PushInfo,
-    PushKind, Value,
+    AsyncConnectionConfig, Cmd, ConnectionInfo, ProtocolVersion, PushInfo, PushKind, Value,
 };
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest silence of a working connection. A confirmed grant can wait a second for a replica.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(1_500);
-/// The longest silence of a sentinel or a node that is asked for the master.
+/// The longest silence of a sentinel, a node or a new connection, before another one is tried.
 pub(crate) const MAX_LOOKUP: Duration = Duration::from_secs(1);
 /// While trouble lasts, the pause between two searches, and between two connections.
 pub(crate) const BACK_OFF: Duration = Duration::from_millis(250);
@@ -32,11 +32,13 @@ pub(crate) struct Connection {
     redis: MultiplexedConnection,
     is_broken: watch::Receiver<bool>,
     is_retired: AtomicBool,
-    last_reply: Mutex<BootTime>,
+    last_reply: Arc<Mutex<BootTime>>,
+    /// Runs while the connection is set aside, and ends with its next reply.
+    check: Mutex<Option<Background>>,
 }
 
 impl Connection {
-    /// Connects. The function `receive` gets the messages of subscriptions.
+    /// Connects, without a time limit. The function `receive` gets the messages of subscriptions.
     pub async fn open(
         server: &ConnectionInfo,
         receive: impl Fn(&[Value]) + Send + Sync + 'static,
@@ -52,17 +54,21 @@ impl Connection {
             }
             Ok::<_, ()>(())
         });
-        let config =
-            config.set_connection_timeout(Some(CONNECT_TIMEOUT)).set_response_timeout(None);
+        let config = config.set_connection_timeout(None).set_response_timeout(None);
         let address = server.addr().to_string();
         let failed = |error| Error::from_redis(&address, error);
-        let client = redis::Client::open(server.clone()).map_err(failed)?;
         // This future is large, so it is stored on the heap.
-        let opening = Box::pin(client.get_multiplexed_async_connection_with_config(&config));
-        let redis = opening.await.map_err(failed)?;
+        let redis = Box::pin(connect(server, config)).await.map_err(failed)?;
         let opened = BootTime::now();
-        let last_reply = Mutex::new(opened);
-        Ok(Self { address, opened, redis, is_broken, is_retired: false.into(), last_reply })
+        Ok(Self {
+            address,
+            opened,
+            redis,
+            is_broken,
+            is_retired: false.into(),
+            last_reply: Arc::new(Mutex::new(opened)),
+            check: Mutex::new(None),
+        })
     }
 
     /// Sends the command, and waits for the reply without a time limit. After ASKING, a cluster
@@ -78,7 +84,7 @@ impl Connection {
         };
         match reply {
             Ok(_) => *lock(&self.last_reply) = BootTime::now(),
-            Err(_) => _ = self.retire(),
+            Err(_) => self.retire(),
         }
         reply.and_then(Value::extract_error).map_err(|it| Error::from_redis(&self.address, it))
     }
@@ -108,26 +114,61 @@ impl Connection {
         let _ = self.is_broken.clone().changed().await;
     }
 
-    /// Keeps further commands away from this connection. Returns false if it was already retired.
-    pub fn retire(&self) -> bool {
-        !self.is_retired.swap(true, Ordering::Relaxed)
+    /// Keeps further commands away from this connection.
+    pub fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
+    }
+
+    /// Keeps further commands away until the server answers on this connection. Closing it would
+    /// give its place on a full server to another client.
+    pub fn set_aside(&self) {
+        let mut check = lock(&self.check);
+        if check.as_ref().is_some_and(|check| !check.has_ended()) {
+            return;
+        }
+        let mut redis = self.redis.clone();
+        let last_reply = Arc::clone(&self.last_reply);
+        *check = Some(Background::spawn(async move {
+            // A refusal is a reply too, for example if the user may not send PING.
+            if redis.send_packed_command(&redis::cmd("PING")).await.is_ok() {
+                *lock(&last_reply) = BootTime::now();
+            }
+        }));
+    }
+
+    pub fn is_set_aside(&self) -> bool {
+        lock(&self.check).as_ref().is_some_and(|check| !check.has_ended())
+    }
+
+    pub fn has_no_reply_for(&self, time: Duration) -> bool {
+        (*lock(&self.last_reply) + time).is_over()
     }
 
     pub fn is_idle(&self) -> bool {
-        (*lock(&self.last_reply) + IDLE).is_over()
+        self.has_no_reply_for(IDLE)
     }
 
     pub fn is_usable(&self) -> bool {
         matches!(self.is_broken.has_changed(), Ok(false))
             && !self.is_retired.load(Ordering::Relaxed)
+            && !self.is_set_aside()
     }
 }
 
+async fn connect(
+    server: &ConnectionInfo,
+    config: AsyncConnectionConfig,
+) -> redis::RedisResult<MultiplexedConnection> {
+    #[cfg(test)]
+    if crate::puppet::clock::read().is_some() {
+        return crate::puppet::wires::connect(server, config).await;
+    }
+    redis::Client::open(server.clone())?.get_multiplexed_async_connection_with_config(&config).await
+}
+
 /// Parses the address of a server, and adds the connection settings that this crate needs.
-pub(crate) fn server(address: impl IntoConnectionInfo) -> Result<ConnectionInfo, Error> {
-    let server = address.into_connection_info().map_err(|error| {
-        Error::new(ErrorKind::InvalidInput, format!("not an address of a server: {error}"))
-    })?;
+pub(crate) fn server(address: impl IntoAddress) -> Result<ConnectionInfo, Error> {
+    let server = address.into_address()?;
     // `install_default` has no effect if the program has already installed a cryptography provider.
     #[cfg(feature = "tls")]
     #[expect(deprecated, reason = "the alternative, aws-lc-rs, takes minutes to compile")]

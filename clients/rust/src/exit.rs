@@ -3,6 +3,7 @@
 //! A runtime that shuts down drops its tasks, so a background task cannot release the lock then.
 
 use crate::clock::BootTime;
+use crate::error::Error;
 use crate::mutex::lock;
 use redis::{Cmd, ConnectionInfo, RedisResult};
 use std::sync::Mutex;
@@ -25,25 +26,36 @@ impl ExitSender {
     /// Sends a command, and blocks the thread until the server replies. A silent server delays the
     /// end of the program only once, however many locks it has. A server whose replies wait for a
     /// replica also causes only one delay, but still gets each command.
-    pub fn send(&self, server: &ConnectionInfo, command: &Cmd) {
+    ///
+    /// A distant server gets the time `opening` in addition.
+    pub fn send(
+        &self,
+        server: &ConnectionInfo,
+        command: &Cmd,
+        opening: Duration,
+    ) -> Result<(), Error> {
         let lasts = |until: &Mutex<Option<BootTime>>| lock(until).is_some_and(|end| !end.is_over());
         if lasts(&self.skipped_until) {
-            return;
+            return Err(Error::no_server());
         }
-        let Ok(mut connection) = connect(server) else {
+        let failed = |error| Error::from_redis(server.addr().to_string(), error);
+        let mut connection = connect(server, TIMEOUT + opening).map_err(|error| {
             *lock(&self.skipped_until) = Some(BootTime::now() + PAUSE);
-            return;
-        };
+            failed(error)
+        })?;
         if lasts(&self.unheard_until) {
-            let _ = connection.send_packed_command(&command.get_packed_command());
-        } else if command.exec(&mut connection).is_err_and(|error| error.code().is_none()) {
+            return connection.send_packed_command(&command.get_packed_command()).map_err(failed);
+        }
+        let reply = command.exec(&mut connection);
+        if reply.as_ref().is_err_and(|error| error.code().is_none()) {
             *lock(&self.unheard_until) = Some(BootTime::now() + PAUSE);
         }
+        reply.map_err(failed)
     }
 }
 
-fn connect(server: &ConnectionInfo) -> RedisResult<redis::Connection> {
-    let connection = redis::Client::open(server.clone())?.get_connection_with_timeout(TIMEOUT)?;
-    connection.set_read_timeout(Some(TIMEOUT))?;
+fn connect(server: &ConnectionInfo, timeout: Duration) -> RedisResult<redis::Connection> {
+    let connection = redis::Client::open(server.clone())?.get_connection_with_timeout(timeout)?;
+    connection.set_read_timeout(Some(timeout))?;
     Ok(connection)
 }

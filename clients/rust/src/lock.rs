@@ -173,10 +173,9 @@ impl Lock {
 
     pub(crate) fn route(&self, lane: Lane) -> Route<'_> {
         // A holder needs the time to try another connection before its lease expires.
-        let is_holder = matches!(lane, Lane::Holds | Lane::Releases);
-        let patience = if is_holder { self.ttl / 8 } else { self.ttl };
+        let patience = if lane == Lane::Holds { self.ttl / 8 } else { self.ttl };
         let patience = patience.clamp(Duration::from_millis(50), PATIENCE);
-        Route { key: &self.keys[0], lane, session: None, patience }
+        Route { key: &self.keys[0], lane, session: None, patience, is_release: false }
     }
 
     /// Waits until the caller has stopped waiting for the lock, or the client is closed.

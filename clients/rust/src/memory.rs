@@ -158,7 +158,8 @@ impl Server {
             return Ok(Value::Int(1));
         }
         let index = state.entries.iter().position(is_own).unwrap_or(state.entries.len());
-        if index == state.entries.len() {
+        let is_new = index == state.entries.len();
+        if is_new {
             let limit = match option("LIMIT") {
                 Some(index) => number(&options[index + 1]),
                 None if option("SHARED").is_some() => usize::MAX,
@@ -176,7 +177,8 @@ impl Server {
         match (token, option("QUEUE")) {
             (Some(_), _) => state.entries[index].until = after(0),
             (None, Some(queue)) => state.entries[index].until = after(queue + 1),
-            (None, None) => _ = self.remove(&mut state, is_own),
+            (None, None) if is_new => _ = self.remove(&mut state, is_own),
+            (None, None) => {}
         }
         Ok(token.map_or(Value::Nil, Value::Int))
     }

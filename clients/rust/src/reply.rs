@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::clock::BootTime;
 use crate::error::Error;
 use crate::master::Master;
-use crate::router::Route;
+use crate::router::{Answer, Route};
 use crate::subscription::{Since, Topic};
 use redis::{Cmd, Value};
 use std::sync::Arc;
@@ -25,19 +25,19 @@ impl Reply {
         client: &Client,
         route: Route<'_>,
     ) -> Result<Self, Error> {
-        let asked = BootTime::now();
         let router = client.router();
         if let Some(channel) = client.channel(topic) {
             match router.call(route, command.clone().arg("NOTIFY").arg(channel)).await {
-                Ok((value, master)) => {
+                Ok(Answer { sent, value, master }) => {
                     let notifier = master.map(|master| (master, topic));
-                    return Ok(Self { asked, value, notifier });
+                    return Ok(Self { asked: sent, value, notifier });
                 }
                 Err(error) if error.refuses_notify() => client.channels().suspend(topic),
                 Err(error) => return Err(error),
             }
         }
-        Ok(Self { asked, value: router.call(route, command).await?.0, notifier: None })
+        let Answer { sent, value, .. } = router.call(route, command).await?;
+        Ok(Self { asked: sent, value, notifier: None })
     }
 
     /// Subscribes to the messages that the command has asked for.

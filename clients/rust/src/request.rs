@@ -49,7 +49,10 @@ impl Drop for Request {
         };
         if let Some(command) = command {
             for master in self.lock.client.router().masters_of(&self.lock.keys[0]) {
-                master.exit.send(&master.server, &command);
+                let sent = master.exit.send(&master.server, &command, master.opener.usual_time());
+                if let (Err(error), Some(hold)) = (sent, self.hold.get()) {
+                    hold.log_failed_release(&error);
+                }
             }
         }
     }

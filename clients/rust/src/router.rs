@@ -7,9 +7,11 @@ use crate::clock::{BootTime, sleep_until};
 use crate::cluster::{ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
 use crate::error::{Error, ErrorKind};
-use crate::master::{Lane, LazyConnection, Master};
+use crate::lazy::LazyConnection;
+use crate::master::{Lane, Master};
 use crate::memory;
 use crate::mutex::lock;
+use crate::opener::Opener;
 use crate::slot::{Slot, slot_of};
 use redis::{Cmd, ConnectionInfo, Value};
 use std::collections::HashMap;
@@ -58,6 +60,7 @@ struct Search {
 
 pub(crate) struct Router {
     topology: Topology,
+    pub opener: Arc<Opener>,
     /// The servers that the user has named.
     pub seeds: Vec<Arc<Master>>,
     /// The seeds, and the servers that sentinels and the cluster have named.
@@ -76,17 +79,29 @@ pub(crate) struct Route<'a> {
     pub lane: Lane,
     /// The connection of a `SESSION`, which replaces those of the lane.
     pub session: Option<&'a Arc<LazyConnection>>,
-    /// The silence after which the connections are replaced. A request then fails. Other commands
+    /// The silence after which the connection is set aside. A request then fails. Other commands
     /// keep waiting, because a late reply is still useful. They fail only if their connection was
     /// idle.
     pub patience: Duration,
+    /// A release has little time, so it takes any free connection before it opens one.
+    pub is_release: bool,
+}
+
+/// A reply that is no error.
+pub(crate) struct Answer {
+    /// The time before the command was sent, but after its connection was open.
+    pub sent: BootTime,
+    pub value: Value,
+    pub master: Option<Arc<Master>>,
 }
 
 impl Router {
     pub fn new(topology: Topology, seeds: Vec<ConnectionInfo>) -> Arc<Self> {
-        let seeds: Vec<_> = seeds.into_iter().map(Master::new).collect();
+        let opener = Arc::new(Opener::new());
+        let seeds: Vec<_> = seeds.into_iter().map(|seed| Master::new(seed, &opener)).collect();
         Arc::new(Self {
             topology,
+            opener,
             nodes: Mutex::new(seeds.clone()),
             seeds,
             masters: Mutex::new(HashMap::new()),
@@ -123,26 +138,30 @@ impl Router {
         self.is_managed() || lock(&self.nodes).iter().any(|node| node.has_connected())
     }
 
+    /// Returns how long even a short wait lasts while its connection opens.
+    pub fn allowance(&self) -> Duration {
+        if self.is_managed() { Duration::ZERO } else { self.opener.allowance() }
+    }
+
     pub fn slot(&self, key: &[u8]) -> Option<Slot> {
         matches!(self.topology, Topology::Cluster).then(|| slot_of(key))
     }
 
-    /// Returns the reply, and the server that sent it. Repeats the command only after a redirection.
-    pub async fn call(
-        self: &Arc<Self>,
-        route: Route<'_>,
-        command: &Cmd,
-    ) -> Result<(Value, Option<Arc<Master>>), Error> {
+    /// Sends a command to the master of its key. Repeats the command only after a redirection.
+    pub async fn call(self: &Arc<Self>, route: Route<'_>, command: &Cmd) -> Result<Answer, Error> {
+        let sent = BootTime::now();
         if let Some(server) = self.memory() {
-            return Ok((server.answer(command)?, None));
+            return Ok(Answer { sent, value: server.answer(command)?, master: None });
         }
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
             let reply = command.query_async(&mut manager.clone()).await;
-            return Ok((reply.map_err(|it| Error::from_redis("connection manager", it))?, None));
+            let value = reply.map_err(|it| Error::from_redis("connection manager", it))?;
+            return Ok(Answer { sent, value, master: None });
         }
         let slot = self.slot(route.key);
-        if route.lane == Lane::Requests && self.has_sentinels() && self.known(slot).is_some() {
+        let is_request = route.lane == Lane::Requests && !route.is_release;
+        if is_request && self.has_sentinels() && self.known(slot).is_some() {
             let _ = timeout(MAX_CHECK, self.search(Reason::Check)).await;
         }
         let mut master = match self.known(slot) {
@@ -156,7 +175,7 @@ impl Router {
                 lock(&self.masters).insert(slot, Arc::clone(&master));
             }
             let error = match self.send(&master, route, command, is_asking).await {
-                Ok(reply) => return Ok((reply, Some(master))),
+                Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             let next = redirection(&error, &master.server);
@@ -175,35 +194,40 @@ impl Router {
 
     async fn send(
         &self,
-        master: &Master,
+        master: &Arc<Master>,
         route: Route<'_>,
         command: &Cmd,
         is_asking: bool,
-    ) -> Result<Value, Error> {
+    ) -> Result<Answer, Error> {
         let lazy = route.session.map_or_else(|| master.choose(route.lane), Arc::clone);
-        let connect = async || match master.connect(&lazy, BACK_OFF).await {
-            Err(error) if route.session.is_none() => master.any_connection().ok_or(error),
-            opened => opened,
-        };
-        let mut connection = connect().await?;
+        let mut connection = master.connection(&lazy, route).await?;
         // A guarded command is never repeated, so PING first checks an idle connection.
-        if route.lane == Lane::Guards && connection.is_idle() {
+        while route.lane == Lane::Guards && connection.is_idle() {
             let pong = connection.call(&redis::cmd("PING"), IDLE_PATIENCE).await;
             if pong.is_err_and(|error| error.code().is_none()) {
-                connection.retire();
-                connection = connect().await?;
+                master.set_aside(&connection, IDLE_PATIENCE);
+                connection = master.connection(&lazy, route).await?;
             }
         }
+        let sent = BootTime::now();
         let reply = self.exchange(master, &connection, route, command, is_asking).await;
+        if reply.as_ref().err().is_none_or(|error| error.code().is_some()) {
+            self.opener.set_silent(false);
+        }
+        // Only a guarded command needs to know what a replaced master has done.
+        let is_replaced = self.named.borrow().as_ref().is_some_and(|it| !Arc::ptr_eq(it, master));
+        if is_replaced && route.lane != Lane::Guards {
+            return Err(Error::new(ErrorKind::Unavailable, "the master has been replaced"));
+        }
         // A node of a cluster that is no longer the master redirects, on any connection.
         let is_cluster = matches!(self.topology, Topology::Cluster);
         if !is_cluster && reply.as_ref().is_err_and(Error::is_of_old_master) {
             master.distrust(&connection);
         }
-        reply
+        Ok(Answer { sent, value: reply?, master: Some(Arc::clone(master)) })
     }
 
-    /// Sends the command, and drops the connections if the reply does not come in time.
+    /// Sends the command, and sets the connection aside if the reply does not come in time.
     async fn exchange(
         &self,
         master: &Master,
@@ -220,10 +244,8 @@ impl Router {
             reply = &mut reply => return reply.map_err(|error| error.on_idle_connection(was_idle)),
             silence = connection.silent(patience) => silence.on_idle_connection(was_idle),
         };
-        // A firewall that has dropped this connection has probably dropped the others too.
-        if connection.retire() {
-            master.close_lanes();
-        }
+        master.set_aside(connection, patience);
+        self.opener.set_silent(true);
         self.forget(self.slot(route.key));
         if route.lane == Lane::Requests || was_idle { Err(silence) } else { reply.await }
     }
@@ -254,7 +276,7 @@ impl Router {
         let mut nodes = lock(&self.nodes);
         let known = nodes.iter().find(|node| node.server.addr() == server.addr()).cloned();
         known.unwrap_or_else(|| {
-            let node = Master::new(server);
+            let node = Master::new(server, &self.opener);
             nodes.push(Arc::clone(&node));
             node
         })

@@ -1,10 +1,13 @@
 //! Listens for the messages of `NOTIFY`, on one connection for each master.
 
+use crate::background::Background;
 use crate::clock::BootTime;
 use crate::connection::{BACK_OFF, Connection, PATIENCE};
-use crate::error::ErrorKind;
+use crate::error::{Error, ErrorKind};
 use crate::listeners::Listeners;
+use crate::master::Master;
 use crate::mutex::lock;
+use crate::opener::Opener;
 use crate::owner::Owner;
 use crate::slot::{Slot, tag_of};
 use redis::{ConnectionInfo, Value};
@@ -77,13 +80,15 @@ impl Channels {
 pub(crate) struct Subscription {
     wishes: mpsc::UnboundedSender<Wish>,
     known: HashMap<Option<Slot>, Since>,
+    _task: Background,
 }
 
 impl Subscription {
-    pub fn start(server: &ConnectionInfo, channels: &Arc<Channels>) -> Self {
+    pub fn start(master: &Master, channels: &Arc<Channels>) -> Self {
         let (wishes, received) = mpsc::unbounded_channel();
-        tokio::spawn(serve(server.clone(), Arc::clone(channels), received));
-        Self { wishes, known: HashMap::new() }
+        let opener = Arc::clone(&master.opener);
+        let task = serve(master.server.clone(), opener, Arc::clone(channels), received);
+        Self { wishes, known: HashMap::new(), _task: Background::spawn(task) }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -114,16 +119,18 @@ pub(crate) async fn missed(since: &mut Option<Since>, asked: BootTime) {
 /// and subscribe on the server that replies. So subscriptions follow failovers and moving slots.
 async fn serve(
     server: ConnectionInfo,
+    opener: Arc<Opener>,
     channels: Arc<Channels>,
     mut wishes: mpsc::UnboundedReceiver<Wish>,
 ) {
     let listeners = Arc::clone(&channels.listeners);
-    let opened = Connection::open(&server, move |message| {
+    let receive = move |message: &[Value]| {
         if let [_, Value::BulkString(owner)] = message {
             listeners.wake(owner);
         }
-    });
-    let connection = match opened.await {
+    };
+    let open = || opener.open(&server, receive.clone());
+    let mut connection = match open().await {
         Ok(connection) => connection,
         Err(error) if error.kind() == ErrorKind::Unavailable => return sleep(BACK_OFF).await,
         Err(_) => return sleep(HEARTBEAT).await,
@@ -150,9 +157,42 @@ async fn serve(
             }
             () = sleep(HEARTBEAT) => connection.call(&redis::cmd("PING"), PATIENCE).await,
         };
-        // A refusal is a sign of life too, for example if the user may not send PING.
-        if reply.is_err_and(|error| error.code().is_none()) {
-            return;
+        match reply {
+            Err(error) if error.is_late() => {
+                // The owners ask again, and find out whether the master has changed.
+                subscribed.clear();
+                if let Some(successor) = outlast_silence(&connection, open).await {
+                    connection = successor;
+                }
+            }
+            // A refusal is a sign of life too, for example if the user may not send PING.
+            Err(error) if error.code().is_none() => return,
+            _ => {}
+        }
+    }
+}
+
+/// Waits until a silent connection answers or breaks, or returns a new one that has opened first.
+async fn outlast_silence<F: Future<Output = Result<Connection, Error>>>(
+    silent: &Connection,
+    open: impl Fn() -> F,
+) -> Option<Connection> {
+    let ping = redis::cmd("PING");
+    let mut reply = std::pin::pin!(silent.send(&ping, false));
+    let mut pause = Duration::ZERO;
+    loop {
+        let opening = open();
+        let opening = async {
+            sleep(pause).await;
+            opening.await
+        };
+        tokio::select! {
+            biased;
+            _ = &mut reply => return None,
+            opened = opening => match opened {
+                Ok(successor) => return Some(successor),
+                Err(_) => pause = BACK_OFF,
+            },
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Sends the commands of a quorum, and collects their replies.
 
-use crate::connection::Connection;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::master::{Lane, Master};
 use crate::request::Request;
 use redis::{Cmd, Value};
@@ -13,7 +12,7 @@ use std::time::Duration;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 const FIRST_RELEASE_PAUSE: Duration = Duration::from_millis(200);
-const MAX_RELEASE_PAUSE: Duration = Duration::from_secs(3);
+const MAX_RELEASE_PAUSE: Duration = Duration::from_secs(1);
 /// After this time without a reply, the client tries to open a new connection to the server.
 const MAX_SILENCE: Duration = Duration::from_millis(300);
 
@@ -23,13 +22,13 @@ pub(super) type Call = Pin<Box<dyn Future<Output = CallResult> + Send>>;
 /// Sends a command. Gives up if the connection is silent although the server accepts a new one, for
 /// example behind a firewall. The connection to a server that hangs is kept, so that its requests
 /// stay in order.
-pub(super) async fn call(node: &Master, command: &Cmd) -> CallResult {
+pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
     let lazy = node.choose(Lane::Quorum);
-    let connection = node.connect(&lazy, RECONNECT_PAUSE).await?;
+    let connection = lazy.connect(node, RECONNECT_PAUSE).await?;
     let dead = async {
         let silence = connection.silent(MAX_SILENCE).await;
         let _alone = node.probe.lock().await;
-        while connection.is_usable() && Connection::open(&node.server, |_| {}).await.is_err() {
+        while connection.is_usable() && node.opener.open(&node.server, |_| {}).await.is_err() {
             connection.silent(MAX_SILENCE).await;
         }
         connection.retire();
@@ -54,11 +53,11 @@ pub(super) async fn finish(mut calls: Vec<Option<Call>>, ttl: Duration, request:
 /// Repeats LOCK.RELEASE until the server executes the command or the caller drops the future. With
 /// the option `CANCEL`, the server refuses a delayed LOCK.ACQUIRE of the same owner. The first
 /// command contains this option only if an earlier request `is_pending`.
-pub(super) async fn release(node: &Master, request: &Request, is_pending: bool) -> CallResult {
+pub(super) async fn release(node: &Arc<Master>, request: &Request, is_pending: bool) -> CallResult {
     let command = |cancels| request.lock.release_command(&request.owner, cancels);
     let mut pause = FIRST_RELEASE_PAUSE;
     let mut reply = call(node, &command(is_pending)).await;
-    while reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+    while reply.as_ref().is_err_and(Error::may_pass) {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(MAX_RELEASE_PAUSE);
         // The server returns 0 if an earlier LOCK.RELEASE has already released the lock.

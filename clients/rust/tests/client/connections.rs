@@ -72,7 +72,7 @@ async fn a_holder_survives_the_silent_loss_of_all_connections() {
     for nodes in Nodes::both(&[]) {
         let proxies = Vec::from_iter(nodes.ports().map(Proxy::to));
         let lock = client_on(proxies.iter().map(Proxy::port)).lock(KEY).ttl(SHORT).wait(WAIT);
-        // A release and an extension each open a connection.
+        // Requests and extensions each open a connection.
         release(lock.acquire().await.expect("a free lock")).await;
         let guard = lock.acquire().await.expect("a free lock");
         expect_extension(&guard);

@@ -16,6 +16,7 @@ mod nodes;
 mod quorum;
 mod releasing;
 mod sentinel;
+mod slowness;
 #[cfg(feature = "tls")]
 mod tls;
 mod waiting;

@@ -1,0 +1,108 @@
+//! A place for one connection, which is opened when it is first needed.
+
+use crate::background::Background;
+use crate::clock::BootTime;
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::master::Master;
+use crate::mutex::lock;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+type Opened = Result<Arc<Connection>, Error>;
+
+#[derive(Default)]
+pub(crate) struct LazyConnection {
+    state: Mutex<State>,
+    opening_ended: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// A silent connection stays here until it answers, or until its successor is open.
+    connection: Option<Arc<Connection>>,
+    /// The address, and the task that connects to it. The task outlasts impatient callers.
+    opening: Option<(String, Background)>,
+    /// When the latest opening has ended, and its error.
+    outcome: Option<(BootTime, Option<Error>)>,
+}
+
+impl LazyConnection {
+    /// Returns the latest connection, even if it is silent or broken.
+    pub fn latest(&self) -> Option<Arc<Connection>> {
+        lock(&self.state).connection.clone()
+    }
+
+    /// Returns the connection if it leads to this master, and works.
+    pub fn usable(&self, master: &Master) -> Option<Arc<Connection>> {
+        let mut state = lock(&self.state);
+        let connection = state.connection.clone();
+        let connection = connection.filter(|it| it.is_usable() && it.address == master.address)?;
+        // A connection that has answered after all needs no successor.
+        if state.opening.take().is_some() {
+            self.opening_ended.notify_waiters();
+        }
+        Some(connection)
+    }
+
+    /// Returns the connection, and opens it if necessary. After a failure, returns the same error
+    /// until `pause` has passed.
+    pub async fn connect(self: &Arc<Self>, master: &Arc<Master>, pause: Duration) -> Opened {
+        let start = BootTime::now();
+        loop {
+            let opening_ended = self.opening_ended.notified();
+            if let Some(connection) = self.usable(master) {
+                return Ok(connection);
+            }
+            if let Some(opened) = self.outcome_or_open(master, start, pause) {
+                return opened;
+            }
+            opening_ended.await;
+        }
+    }
+
+    fn outcome_or_open(
+        self: &Arc<Self>,
+        master: &Arc<Master>,
+        start: BootTime,
+        pause: Duration,
+    ) -> Option<Opened> {
+        let mut state = lock(&self.state);
+        match &state.outcome {
+            Some((ended, Some(error))) if *ended + pause > start => {
+                return Some(Err(error.clone()));
+            }
+            // A new connection that has broken at once gives its error to the command.
+            Some((ended, None)) if *ended > start => return state.connection.clone().map(Ok),
+            _ => {}
+        }
+        if state.opening.as_ref().is_none_or(|(address, _)| *address != master.address) {
+            state.opening = Some((master.address.clone(), self.open(master)));
+        }
+        None
+    }
+
+    fn open(self: &Arc<Self>, master: &Arc<Master>) -> Background {
+        // The master owns this task, so the task must keep neither the master nor this place.
+        let lazy = Arc::downgrade(self);
+        let owner = Arc::downgrade(master);
+        let opener = Arc::clone(&master.opener);
+        let server = master.server.clone();
+        Background::spawn(async move {
+            let opened = opener.open(&server, |_| {}).await;
+            let (Some(lazy), Some(master)) = (lazy.upgrade(), owner.upgrade()) else { return };
+            let mut state = lock(&lazy.state);
+            // Without this entry, a command already uses the earlier connection again.
+            if state.opening.take_if(|(address, _)| *address == master.address).is_none() {
+                return;
+            }
+            state.outcome = Some((BootTime::now(), opened.as_ref().err().cloned()));
+            if let Ok(connection) = opened {
+                master.set_connected();
+                state.connection = Some(Arc::new(connection));
+            }
+            lazy.opening_ended.notify_waiters();
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! Tests connections that are slow to open.
+
+use super::support::{Proxy, Server};
+use super::{KEY, LONG, SECOND, WAIT, client_of, kind_of, until};
+use redis_lock_client::{Client, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Returns a proxy that delays its first piece of data, and all that arrives meanwhile.
+fn slow_at_first(server: &Server, delay: Duration) -> Proxy {
+    let once = std::sync::Once::new();
+    let proxy = Proxy::with_delay(move |_, _| once.call_once(|| std::thread::sleep(delay)));
+    proxy.lead_to(server.port());
+    proxy
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_does_not_wait_gives_its_connection_time_to_open() {
+    let server = Server::start();
+    let proxies = [(); 2].map(|()| slow_at_first(&server, SECOND * 3));
+    let quorum = Client::quorum([("127.0.0.1", proxies[1].port())]).expect("an address");
+    let ask = |locks: Client, key| locks.connect_timeout(WAIT).lock(key).ttl(LONG).try_acquire();
+    let results = tokio::join!(ask(client_of(proxies[0].port()), "one"), ask(quorum, "quorum"));
+    assert_eq!((kind_of(results.0), kind_of(results.1)), (None, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_connect_timeout_ends_only_a_caller_that_does_not_wait() {
+    let server = Server::start();
+    let proxy = Proxy::to(server.port());
+    proxy.set_silent(true);
+    let lock = client_of(proxy.port()).connect_timeout(SECOND / 2).lock(KEY).ttl(LONG);
+    let waiting = tokio::spawn(lock.acquire());
+    let error = lock.try_acquire().await.expect_err("no connection");
+    assert!(error.to_string().contains("no reply within 500ms"), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Unavailable);
+    proxy.set_silent(false);
+    assert_eq!(kind_of(waiting.await.expect("no panic")), None);
+}
+
+/// The first connection would take longer than the test may.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_never_opens_holds_up_no_other() {
+    static HAS_TRIED: AtomicBool = AtomicBool::new(false);
+    let server = Server::start();
+    let proxy = Proxy::with_delay(|_, _| HAS_TRIED.store(true, Ordering::Relaxed));
+    proxy.lead_to(server.port());
+    proxy.set_silent(true);
+    let lock = client_of(proxy.port()).connect_timeout(LONG).lock(KEY).ttl(LONG);
+    let waiting = tokio::spawn(lock.acquire());
+    until("the client connects", || HAS_TRIED.load(Ordering::Relaxed));
+    proxy.freeze_open();
+    proxy.set_silent(false);
+    let result = tokio::time::timeout(WAIT, waiting).await.expect("another connection");
+    assert_eq!(kind_of(result.expect("no panic")), None);
+}
