@@ -131,4 +131,6 @@ async fn obey() {
         say("done");
         SAID.notified().await;
     }
+    // The runner no longer reads, so the test harness could not print its summary.
+    std::process::exit(0);
 }
