@@ -65,7 +65,8 @@ fn lock(address: &Address, args: &Run) -> Result<Lock> {
 async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guard> {
     let lock = lock(address, args)?;
     let wait = args.wait.or(args.no_wait.then_some(Duration::ZERO));
-    // The package gives up at once if no master has ever accepted it, but a failover may be under way.
+    // The package gives up at once if its first connection is refused, but a failover may be under
+    // way.
     let can_fail_over = matches!(address.kind, Kind::Sentinel { .. } | Kind::Cluster);
     let patience = if can_fail_over { MAX_FAILOVER } else { Duration::ZERO };
     let patience = wait.unwrap_or(patience).min(patience);
