@@ -1,9 +1,11 @@
 """If the client works, the package works."""
 
 import asyncio
+import socket
 import subprocess
 import tempfile
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import ContextVar, copy_context
@@ -127,6 +129,26 @@ async def test_guard_avoids_a_forgotten_connection(library: Any, setup: Single, 
         monkeypatch.setattr("redislock._connection.IDLE_AFTER", 0)
         assert await hold.guard("INCR", "count") == 1
     await locks.close()
+
+
+@pytest.mark.parametrize("setup", ["sentinel", "cluster"], indirect=True)
+def test_slow_sentinels_and_nodes(setup: Single, monkeypatch: pytest.MonkeyPatch) -> None:
+    client: Any
+    if setup.name == "sentinel":
+        client = redis.Sentinel([(HOST, setup.ports[0])] * 2, socket_timeout=60).master_for("main")
+    else:
+        client = redis.RedisCluster(HOST, setup.ports[0], socket_timeout=60)
+    connect = socket.socket.connect
+
+    def connect_slowly(connection: socket.socket, address: Any) -> None:
+        time.sleep(min(4, connection.gettimeout() or 4))
+        if (connection.gettimeout() or 4) < 4:
+            raise TimeoutError
+        connect(connection, address)
+
+    monkeypatch.setattr(socket.socket, "connect", connect_slowly)
+    with closing(Locks(client, ttl=LONG, wait=0)) as locks, locks.lock("k") as hold:
+        assert hold.guard("INCR", "{k}count") == 1
 
 
 def test_background_work_has_no_context(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -148,6 +148,20 @@ def test_an_unconfirmed_release_is_repeated(server: Server, timeout: float | Non
     assert "lost" not in caplog.text
 
 
+def test_an_unconfirmed_release_goes_on_in_the_background(server: Server, caplog: Any) -> None:
+    def withheld() -> int:
+        return int(server.client.info("redislock")["redislock_withheld_replies"])
+
+    lock = redislock.Lock(redis.Redis(HOST, server.port), "k", 600)
+    assert lock.acquire()
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")  # No replica will confirm the release.
+    lock.release()
+    before = withheld()
+    eventually("it is repeated", lambda: withheld() > before)
+    server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+    assert caplog.text.count("the release of the lock 'k' has failed") == 1
+
+
 def test_a_master_in_doubt_reports_no_loss(server: Server) -> None:
     lock = redislock.Lock(server.client, "k", 600)
     assert lock.acquire()

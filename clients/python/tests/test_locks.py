@@ -157,6 +157,17 @@ def test_released_lock_keeps_no_memory(server: Server) -> None:
     eventually("it is gone", lambda: gc.collect() >= 0 and not request(), 10)
 
 
+def test_lost_lock_keeps_no_memory(server: Server) -> None:
+    locks = Locks(server.client)
+    request = weakref.ref(locks.acquire("k", at_most=1)._request)
+
+    def is_collected() -> bool:
+        gc.collect()
+        return request() is None
+
+    eventually("the request is collected", is_collected)
+
+
 def test_guard_finds_an_unheard_expiry(setup: Single) -> None:
     server = setup.start("user default on nopass ~* resetchannels +@all")
     locks = Locks(server.client, ttl=LONG)

@@ -22,7 +22,7 @@ KINDS: Any = {LockLost: "lost", LockTaken: "taken", Deadlock: "deadlock", Nested
 KINDS[Quarantine] = "quarantine"
 PAUSE = 0.025
 TIMES = "ttl", "wait", "at_least", "at_most", "cooldown"
-arguments = dict(argument.split("=") for argument in sys.argv[2:])
+arguments = dict(argument.split("=", 1) for argument in sys.argv[2:])
 lines: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
 closing = threading.Event()
 work_contexts: list[contextvars.Context] = []
@@ -60,15 +60,21 @@ def chain(line: list[str]) -> list[list[str]]:
 
 def connect(library: Any) -> Any:
     nodes = [("127.0.0.1", int(port)) for port in arguments["ports"].split(",")]
+    options: Any = {}
+    if "tls" in arguments:
+        options.update(ssl=True, ssl_ca_certs=arguments["tls"])
+    if "connect_timeout" in arguments:
+        timeout = int(arguments["connect_timeout"]) / 1000
+        options.update(socket_connect_timeout=timeout, socket_timeout=timeout)
     if arguments["setup"] == "sentinel":
-        return library.Sentinel(nodes).master_for("main")
+        return library.Sentinel(nodes, **options).master_for("main")
     if arguments["setup"] == "cluster":
         seeds = [library.cluster.ClusterNode(*node) for node in nodes]
         try:
-            return library.RedisCluster(startup_nodes=seeds, retry=library.retry.Retry(NoBackoff(), 0))
+            return library.RedisCluster(startup_nodes=seeds, retry=library.retry.Retry(NoBackoff(), 0), **options)
         except redis.TimeoutError:  # The README names this way around a frozen master.
             return connect(redis.asyncio)
-    return library.Redis(host=nodes[0][0], port=nodes[0][1])
+    return library.Redis(host=nodes[0][0], port=nodes[0][1], **options)
 
 
 def next_line() -> list[str]:

@@ -7,6 +7,7 @@ those of asyncio stop with their event loop.
 import asyncio
 import importlib
 import inspect
+import math
 import selectors
 import socket
 import sys
@@ -21,11 +22,13 @@ time_limit = importlib.import_module("asyncio" if sys.version_info >= (3, 11, 3)
 
 REPLY_TIMEOUT = 3.0
 SHORT_TIMEOUT = 1.0  # while another connection, sentinel or node can be tried
+DEFAULT_TIMEOUT = 30.0  # for each step of an opening, if the client has no limit
 OLDEST_VERSION = 6
 
 # The host and the port of a server. It is empty for the address in the client's settings.
 Address = tuple[str, int] | tuple[()]
 
+_TIMEOUTS = "socket_timeout", "socket_connect_timeout"
 # The beginnings of the names of settings for repeated commands, and for features of RESP3.
 _UNWANTED = ("retry", "health_check", "parser_class", "maint", "oss_cluster_maint", "cache", "client_cache")
 
@@ -68,25 +71,27 @@ class Connector:
         self.has_sentinels = hasattr(self._model, "sentinel_manager")
         if self.has_sentinels and not self._model.is_master:
             raise ValueError("locks need the master: use Sentinel.master_for")
-        self.timeout: float = own_settings(self._model)["socket_timeout"]
+        settings = own_settings(self._model)
+        self.timeout: float = min(settings["socket_timeout"], REPLY_TIMEOUT)
+        self.opening_time: float = sum(settings[name] for name in _TIMEOUTS)  # to connect, and for the handshake
 
-    def connect(self, address: Address, timeout: float = REPLY_TIMEOUT, **settings: object) -> Any:
-        """Returns an open connection that blocks."""
+    def connect(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
+        """Returns an open connection that blocks. Each step may take as long as the client and `limit` allow."""
         if self.is_async:
-            return _BlockingConnection(self.connect_async(address, timeout, **settings))
-        connection = self._make(address, {**own_settings(self._model, timeout), **settings})
+            return _BlockingConnection(self.connect_async(address, limit, **settings))
+        connection = self._make(address, {**own_settings(self._model, limit), **settings})
         self._open(connection, address)
         return connection
 
-    async def connect_async(self, address: Address, timeout: float = REPLY_TIMEOUT, **settings: object) -> Any:
+    async def connect_async(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
         """Returns an open connection for the running loop. The caller must limit the time of each command."""
-        connection = self._make(address, {**own_settings(self._model, timeout), "socket_timeout": None, **settings})
+        connection = self._make(address, {**own_settings(self._model, limit), **settings})
         try:
-            async with time_limit(timeout):
-                await self._open(connection, address)
-        except BaseException as error:
+            await self._open(connection, address)
+        except BaseException:
             await connection.disconnect(nowait=True)
-            raise (self.silence() if isinstance(error, asyncio.TimeoutError) else error) from error.__cause__
+            raise
+        connection.socket_timeout = None
         return connection
 
     def silence(self) -> Exception:
@@ -102,11 +107,11 @@ class Connector:
         return connection.connect_to(address) if self.has_sentinels else connection.connect()
 
 
-def own_settings(pool: Any, timeout: float = REPLY_TIMEOUT) -> dict[str, Any]:
-    """Returns all settings of a pool, changed so that a command is sent once, and its reply is awaited briefly."""
+def own_settings(pool: Any, limit: float = math.inf) -> dict[str, Any]:
+    """Returns all settings of a pool, changed so that a command is sent once, and nothing waits for ever."""
     settings = {name: value for name, value in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
-    for name in "socket_timeout", "socket_connect_timeout":
-        settings[name] = min(settings.get(name) or timeout, timeout)
+    for name in _TIMEOUTS:
+        settings[name] = min(settings.get(name) or settings.get("socket_timeout") or DEFAULT_TIMEOUT, limit)
     return {**settings, "protocol": 2}
 
 

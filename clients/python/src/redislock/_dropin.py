@@ -15,7 +15,7 @@ from ._caller import BaseLocks
 from ._client import REPLY_TIMEOUT, library_of
 from ._clock import now
 from ._connection import Call
-from ._errors import NO_MODULE, LockError, code, is_temporary, lacks_module
+from ._errors import NO_MODULE, LockError, code, describe, is_temporary, lacks_module
 from ._lease import GONE, POLL
 from ._options import Settings, milliseconds
 from ._request import Request
@@ -39,10 +39,21 @@ class _Extender(BaseLocks):
 
     def prove(self, key: str, owner: bytes) -> None:
         """Extends a new lock once. The user's client may see other keys than the package does, as after SELECT."""
-        request, end = self._request([key], {}, owner), now() + REPLY_TIMEOUT
+        request = self._request([key], {}, owner)
+        end = now() + self._connector.opening_time + REPLY_TIMEOUT
         call = Call(request.keys[0], request.command("EXTEND", milliseconds(Settings.ttl)), lambda: end - now())
+        call.patient = True
         if not run(request, _steps.send(request, call)).result():
             raise LockError(f"cannot extend the lock {request.label}: does the client use SELECT, or change its keys?")
+
+    def release_later(self, key: str, owner: bytes, ttl: float) -> None:
+        """Repeats a failed release in the background, for as long as a lease lasts."""
+        request = self._request([key], {"ttl": max(ttl, 1)}, owner)
+        request.unanswered = True
+        request.runtime.router.reached = True  # The user's client has had replies.
+        request.runtime.add(request)
+        request.stop()
+        request.release_later()
 
     def keep(self, key: str, owner: bytes, token: int, asked: float) -> Request | None:
         request = self._request([key], {}, owner)
@@ -166,7 +177,9 @@ class _Commands:
                 if not is_temporary(error, reached=True):
                     raise
                 if now() >= end:
-                    logging.getLogger("redislock").warning("%r may stay until its lease expires: %s", self.name, error)
+                    text = "the release of the lock %r has failed, so the lock may stay until its lease expires: %s"
+                    logging.getLogger("redislock").warning(text, self.name, describe(error))
+                    self._extender().release_later(self.name, owner, self.timeout or Settings.ttl)
                     return
             time.sleep(POLL)
 

@@ -9,7 +9,7 @@ from ._background import IDLE_TIME
 from ._client import Address
 from ._clock import now
 from ._connection import GLANCE, TROUBLE_PAUSE, Connection
-from ._errors import code, doubts_master, is_temporary
+from ._errors import code, doubts_master, is_temporary, is_timeout
 
 if TYPE_CHECKING:
     from ._listeners import Listeners
@@ -28,6 +28,7 @@ class Subscription:
         self._listeners, self._router = listeners, listeners.router
         self._health, self._made_at = self._router.master(address).health, now()
         self._connection: Connection | None = None
+        self._aside: Connection | None = None  # It is silent, and stays open until another one has answered.
         self._connect_at = 0.0
 
     @property
@@ -53,8 +54,12 @@ class Subscription:
             except Exception as error:  # A credential provider can raise anything.
                 if not is_temporary(error, reached=True):
                     self._connect_at = now() + REFUSED_PAUSE
+                if is_timeout(error) and self._connection and not self._aside:
+                    self._aside = self._connection
+                    self._connection = None
                 self._drop()
         self._disconnect()
+        self._close_aside()
 
     def _drop(self) -> None:
         had_messages = bool(self.channels)
@@ -69,13 +74,30 @@ class Subscription:
             self._connection = None
             connection.raw.disconnect()
 
+    def _close_aside(self) -> None:
+        if aside := self._aside:
+            self._aside = None
+            aside.raw.disconnect()
+
+    def _connect(self) -> Connection:
+        if aside := self._aside:
+            self._aside = None
+            try:
+                if aside.raw.can_read(0):
+                    return aside
+                self._aside = aside
+            except Exception:
+                aside.raw.disconnect()
+        return Connection(self._router.connector.connect(self.address, decode_responses=False))
+
     def _serve(self, end: float) -> None:
         plain, connector = self._listeners.channel, self._router.connector
         if not self._connection:
             self._connect_at = now() + TROUBLE_PAUSE
-            self._connection = Connection(connector.connect(self.address, decode_responses=False))
+            self._connection = self._connect()
         # A repeated SUBSCRIBE finds a dead connection, and needs no permission for PING.
         self._command(b"subscribe", plain)
+        self._close_aside()
         if plain not in self.channels:
             self.channels.add(plain)
             self._listeners.wake()
