@@ -19,6 +19,9 @@ interface ExitRouter {
 export interface ExitRequest {
   readonly router: ExitRouter;
   readonly settings: { handleSignals?: boolean | undefined };
+  readonly label: string;
+  /** Whether a failed release must be logged. */
+  readonly logsRelease: boolean;
   /** Whether the work has the lock, and has not ended. */
   readonly isWorking: boolean;
   /** Returns the command that ends the request now, if one is needed. */
@@ -95,11 +98,17 @@ function startThread(router: ExitRouter, requests: ExitRequest[]): Int32Array | 
 }
 
 export function endInThread(requests: ExitRequest[]): void {
-  const counters = [...new Set(requests.map(({ router }) => router))].flatMap((router) => {
-    return startThread(router, requests.filter((request) => request.router === router)) ?? [];
+  const threads = [...new Set(requests.map(({ router }) => router))].flatMap((router) => {
+    const own = requests.filter((request) => request.router === router);
+    const steps = startThread(router, own);
+    return steps ? [{ steps, own }] : [];
   });
   for (const [step, ms] of [START_MS, RELEASE_MS].entries()) {
     const end = now() + ms;
-    for (const steps of counters) Atomics.wait(steps, 0, step, end - now());
+    for (const { steps } of threads) Atomics.wait(steps, 0, step, end - now());
+  }
+  const unanswered = threads.filter(({ steps }) => Atomics.load(steps, 0) < 2).flatMap(({ own }) => own);
+  for (const { label } of unanswered.filter((request) => request.logsRelease && request.endCommand())) {
+    console.error(`redis-lock: ${label}: the release at the exit got no answer, so the lock may stay until its lease expires`);
   }
 }

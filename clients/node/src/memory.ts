@@ -77,7 +77,7 @@ class MemoryServer implements Driver {
     if (name.endsWith('ACQUIRE')) {
       const limit = options[0] === 'SHARED' ? Infinity : options[0] === 'LIMIT' ? Number(options[1]) : 1;
       const request = entry ?? { keys, owner, limit, token: null, until: Infinity };
-      if (!this.acquire(request, until) && !options.includes('QUEUE')) this.remove(request);
+      if (!this.acquire(request, until) && !entry && !options.includes('QUEUE')) this.remove(request);
       return request.token;
     }
     if (entry && name.endsWith('RELEASE')) this.remove(entry);

@@ -3,7 +3,7 @@ import type { Connection } from './connection';
 import { textOf } from './errors';
 import type { Listeners } from './listeners';
 import { uniqueName } from './owner';
-import { inBackground, now, Timer } from './time';
+import { inBackground, now, Silence, Timer } from './time';
 
 const RECONNECT_MS = 25;
 /** A new subscription drops the shard channels if about this many are unused. SUNSUBSCRIBE confuses ioredis 5. */
@@ -53,6 +53,15 @@ export class Subscription {
     return this.confirmed.get(slot) === true;
   }
 
+  /** Takes a connection back that was set aside, unless another one is open. */
+  adopt(connection: Connection): boolean {
+    if (this.connection?.isOpen) return false;
+    this.connection?.setAside();
+    this.connection = connection;
+    this.subscribe(connection, undefined);
+    return true;
+  }
+
   onEnd(): void {
     if (this.confirmed.get(undefined)) this.wake(); // The master may have gone, or a slot may have moved.
     this.connection = undefined;
@@ -72,6 +81,7 @@ export class Subscription {
         this.wake(slot);
       },
       (error) => {
+        if (error instanceof Silence) return;
         if (isForbidden(error)) listeners[isShard ? 'lacksShardChannels' : 'lacksChannels'] = true;
         if (!isShard || !isForbidden(error)) connection.close();
       },

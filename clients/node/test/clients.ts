@@ -14,6 +14,8 @@ export interface Target {
   db?: number;
   /** The certificate of a server with TLS. */
   ca?: string;
+  /** The limit for connecting, and for commands. */
+  timeout?: number;
 }
 
 export const host = '127.0.0.1';
@@ -21,25 +23,30 @@ export function ignore(): void {}
 
 /** Connects with the settings that the README asks for. Loads only that library, so that workers start faster. */
 export async function connect(library: Library, target: Target): Promise<{ client: RedisClient; close: () => void }> {
-  const { port, others = [], kind, db, ca, ...common } = target;
+  const { port, others = [], kind, db, ca, timeout, ...common } = target;
   const nodes = [port, ...others].map((port) => ({ host, port }));
   if (library === 'ioredis') {
     const { Cluster, Redis } = await import('ioredis');
     const place = kind === 'sentinel' ? { sentinels: nodes, name: 'main' } : { host, port };
+    const options = { tls: ca ? { ca } : undefined, ...(timeout && { connectTimeout: timeout, commandTimeout: timeout }) };
     const client =
       kind === 'cluster'
-        ? new Cluster(nodes, { ...common, enableAutoPipelining: true })
-        : new Redis({ ...place, ...common, db, tls: ca ? { ca } : undefined });
+        ? new Cluster(nodes, { ...common, enableAutoPipelining: true, redisOptions: options })
+        : new Redis({ ...place, ...common, ...options, db });
     client.on('error', ignore);
     return { client, close: () => client.disconnect() };
   }
   const { createClient, createCluster, createSentinel } = await import('redis');
-  const limits = { pingInterval: 1000, socket: { socketTimeout: 3000 } };
+  const socket = { connectTimeout: timeout, ...(ca && { ca, tls: true as const }) };
+  const limits = { pingInterval: 1000, socket: { socketTimeout: timeout ?? 3000 } };
+  const defaults = { ...limits, socket: { ...limits.socket, ...socket } };
+  const commands = timeout ? { commandOptions: { timeout } } : {};
   const rootNodes = nodes.map((socket) => ({ socket }));
+  const sentinels = { sentinelRootNodes: nodes, sentinelClientOptions: limits };
   const client = {
-    single: () => createClient({ ...common, database: db, socket: ca ? { host, port, ca, tls: true } : nodes[0] }),
-    cluster: () => createCluster({ ...common, rootNodes, defaults: limits, minimizeConnections: true }),
-    sentinel: () => createSentinel({ name: 'main', sentinelRootNodes: nodes, sentinelClientOptions: limits }),
+    single: () => createClient({ ...common, ...commands, database: db, socket: { host, port, ...socket } }),
+    cluster: () => createCluster({ ...common, rootNodes, defaults, minimizeConnections: true }),
+    sentinel: () => createSentinel({ name: 'main', ...sentinels, nodeClientOptions: { socket } }),
   }[kind ?? 'single']();
   client.on('error', ignore);
   await client.connect();

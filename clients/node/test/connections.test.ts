@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Redis } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
@@ -132,6 +132,19 @@ suite('node-redis', {
     await eventually('only the client stays subscribed', () => subscribers === 1);
   },
 }, ['node-redis']);
+
+suite('cluster', {
+  async 'the client times out while it looks for the slots'(scene) {
+    const { port, redis, program } = await scene.server('cluster-enabled yes', 'cluster-port {port2}');
+    await redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383);
+    await eventually('the cluster is up', async () => (await redis.cluster('INFO')).includes('state:ok'));
+    program.child.kill('SIGSTOP');
+    const client = new Cluster([{ host, port }]);
+    scene.cleanups.push(() => client.disconnect());
+    client.on('error', ignore).once('close', () => program.child.kill('SIGCONT'));
+    assert.equal(await new Locks(client).using('k', () => 'done'), 'done');
+  },
+}, ['ioredis']);
 
 suite('Sentinel', {
   async 'a frozen sentinel is skipped'(scene) {

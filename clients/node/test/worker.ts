@@ -1,6 +1,7 @@
 // The worker of clients/conformance:  node worker.js LIBRARY NAME=VALUE...
 
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { type Hold, Locks, type Options } from 'redis-lock-client';
 import { connect, ignore, type Library, type Target } from './clients';
@@ -53,7 +54,9 @@ async function main(): Promise<void> {
   const [key = ''] = keysOf(given);
   const [port = 0, ...others] = ports.split(',').map(Number);
   const kind = setup === 'single' ? undefined : (setup as Target['kind']);
-  const { client, close } = await connect(process.argv[2] as Library, { port, others, kind });
+  const ca = given.tls && readFileSync(given.tls, 'utf8');
+  const target = { port, others, kind, ca, timeout: number(given.connect_timeout) };
+  const { client, close } = await connect(process.argv[2] as Library, target);
   const locks = new Locks(client);
   const forWork: string[][] = [];
   const byHand: Hold[] = [];
