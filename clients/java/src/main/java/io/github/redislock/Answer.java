@@ -74,6 +74,19 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
         return error != null;
     }
 
+    /** Whether the package has stopped waiting for a connection that has not failed. */
+    boolean isSilence() {
+        return error != null && error.equals(SILENCE.error);
+    }
+
+    /** Whether the package or the user's client has stopped waiting. Netty and Lettuce have no common type for that. */
+    boolean isTimeout() {
+        for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+            if (cause.getClass().getSimpleName().contains("Timeout")) return true;
+        }
+        return isSilence() || (!isRefusal() && text().contains("timed out"));
+    }
+
     /** Whether the server has sent an error. */
     boolean isRefusal() {
         return error instanceof RedisCommandExecutionException;
@@ -127,7 +140,10 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
                     + " Tests need a real server too, because a mock of Redis cannot load a module";
             return new LockException(label + ": this server has not loaded redis-lock; " + advice, error);
         }
-        if (is("WRONGTYPE")) return new LockTakenException(label + ": held by a client of another kind", error);
+        if (is("WRONGTYPE")) {
+            String cause = ": held by a client of another kind, or the key holds other data (WRONGTYPE)";
+            return new LockTakenException(label + cause, error);
+        }
         if (is("QUARANTINE")) return new QuarantineException(text, error);
         return is("DEADLOCK") ? new DeadlockException(text, error) : new LockException(text, error);
     }

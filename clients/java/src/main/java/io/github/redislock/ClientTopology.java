@@ -62,7 +62,9 @@ final class ClientTopology implements Topology {
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters)
                     check(asked, String.valueOf(Answer.fieldsOf(master).get("name")));
-            } else if (addresses.isEmpty() && (answer.isRefusal() || ++failures == MAX_FIRST_TRIES)) {
+            } else if (addresses.isEmpty()
+                    && !answer.isTimeout()
+                    && (answer.isRefusal() || ++failures == MAX_FIRST_TRIES)) {
                 if (answer.is("NOPERM")) router.loop.warn("redis-lock cannot watch the sentinels: {}", answer.text());
                 close();
             }

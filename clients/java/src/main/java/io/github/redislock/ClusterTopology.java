@@ -28,6 +28,9 @@ final class ClusterTopology implements Topology {
     /** The slots that were not where the map has them. */
     private final Map<Integer, String> moved = new HashMap<>();
 
+    /** The connections that ask a node for the map. */
+    private final Map<String, Pool> pools = new HashMap<>();
+
     private final List<Consumer<Answer>> waiting = new ArrayList<>();
     private @Nullable Partitions map;
     /** The node that has answered last. */
@@ -87,6 +90,7 @@ final class ClusterTopology implements Topology {
 
     @Override
     public void close() {
+        for (Pool pool : pools.values()) pool.close(Answer.failure(Router.CLOSED));
         resume(Answer.failure(Router.CLOSED));
     }
 
@@ -145,11 +149,15 @@ final class ClusterTopology implements Topology {
     }
 
     private void askForMap(String address, Consumer<Answer> then) {
-        Connection connection = router.open(() -> router.driver.connect(address, false), (ended, hasFailed) -> {});
-        connection.send(
-                Connection.command(List.of("CLUSTER", "NODES")),
-                answer -> then.accept(answer.value() instanceof String text ? parse(text, address) : answer));
-        connection.retire();
+        if (router.isClosed()) {
+            router.loop.run(() -> then.accept(Answer.failure(Router.CLOSED)));
+            return;
+        }
+        Pool pool = pools.computeIfAbsent(address, key -> router.poolOf(() -> router.driver.connect(address, false)));
+        pool.first().send(Connection.command(List.of("CLUSTER", "NODES")), answer -> {
+            if (!answer.failed()) pool.inUse().forEach(Connection::retire);
+            then.accept(answer.value() instanceof String text ? parse(text, address) : answer);
+        });
     }
 
     private Answer parse(String text, String source) {

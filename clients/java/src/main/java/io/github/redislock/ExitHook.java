@@ -37,6 +37,12 @@ final class ExitHook {
                     .whenComplete((unused, error) -> done.complete(null));
         });
         Loop.await(done, PATIENCE_MS);
+        waits.router.loop.run(() -> {
+            for (Lease lease : waits.router.listeners.leases()) {
+                if (lease.isReleased()) lease.release.onFailure(Answer.SILENCE, false);
+            }
+        });
+        waits.router.loop.flushLog();
     }
 
     private static void whileRunning(Runnable changeOfHooks) {

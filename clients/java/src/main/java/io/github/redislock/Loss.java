@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
 
@@ -13,6 +14,7 @@ final class Loss {
 
     private final Request request;
     private final AtomicReference<@Nullable LockLostException> first = new AtomicReference<>();
+    private final AtomicBoolean isLogged = new AtomicBoolean();
 
     Loss(Request request) {
         this.request = request;
@@ -24,13 +26,24 @@ final class Loss {
 
     /** Returns false if the lock was lost before. */
     boolean report(String reason, @Nullable Throwable cause) {
+        boolean isFirst = reportQuietly(reason, cause);
+        if (isFirst) log();
+        return isFirst;
+    }
+
+    /** Is like `report`, but leaves the warning to a later call of `log`. */
+    boolean reportQuietly(String reason, @Nullable Throwable cause) {
         var error = new LockLostException(request.label() + ": lost, because " + reason, cause);
         if (!first.compareAndSet(null, error)) return false;
-        Loop loop = request.router.loop;
-        loop.outside.execute(() -> future.complete(error));
-        // Callers often ask isHeldByCurrentThread before they unlock, and then never see the exception.
-        loop.warn("{}", String.valueOf(error.getMessage()));
+        request.router.loop.outside.execute(() -> future.complete(error));
         return true;
+    }
+
+    /** Callers often ask isHeldByCurrentThread before they unlock, and then never see the exception. */
+    void log() {
+        LockLostException reason = first.get();
+        if (reason == null || !isLogged.compareAndSet(false, true)) return;
+        request.router.loop.warn("{}", String.valueOf(reason.getMessage()));
     }
 
     /** Throws a new exception each time, because try-with-resources cannot let an exception suppress itself. */

@@ -13,6 +13,8 @@ final class Release {
     private final Request request;
     /** The end of atLeast. */
     private double keepUntil;
+    /** Whether a failure is in the log already, or does not matter because the lock is lost. */
+    private boolean isQuiet;
 
     Release(Lease lease, Request request) {
         this.lease = lease;
@@ -48,17 +50,22 @@ final class Release {
             return;
         }
         request.isInDoubt |= lease.downgrade.isOpen();
-        request.end(this::lastCommand, answer -> {
+        isQuiet = isLost;
+        request.end(this::lastCommand, this::onFailure, answer -> {
             boolean isGone = answer.is("WRONGTYPE") || Long.valueOf(0).equals(answer.value());
             if (isGone && !lease.downgrade.isOpen()) lease.loss.report(Loss.GONE, null);
             if (answer.number() == 1 && !keeps) request.freeKeys();
             boolean hasFailed = answer.failed() && !isGone && !isLost;
-            if (hasFailed) {
-                request.router.loop.warn("{}: stays until its lease expires: {}", request.label(), answer.text());
-            }
             // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
             finish(hasFailed && keeps && answer.isRefusal() ? answer.explain(request.label()) : null);
         });
+    }
+
+    void onFailure(Answer answer, boolean isRepeated) {
+        if (isQuiet || answer.is("WRONGTYPE")) return;
+        isQuiet = true;
+        String next = isRepeated ? "is repeated until the lease ends" : "the lock can stay until its lease ends";
+        request.router.loop.warn("{}: the release has failed, and {}: {}", request.label(), next, answer.text());
     }
 
     private List<Object> lastCommand() {
@@ -70,6 +77,7 @@ final class Release {
     /** The command has no token, because LOCK.CHANGE can replace the token. */
     private void keep(double until, CompletableFuture<Answer> done) {
         long rest = (long) Math.max(1, Math.ceil(until - Loop.now()));
+        request.onLeaseAsked(rest);
         request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, answer -> {
             if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
             if (!request.isWorthRepeating(answer) || !lease.isHeld()) done.complete(answer);

@@ -15,15 +15,11 @@ import java.util.regex.Pattern;
 /** Leads the commands of one Locks to the master that has their keys. */
 final class Router {
     static final String CLOSED = "this Locks is closed";
-    /** The first connection loads the classes of Lettuce and Netty, which takes seconds on a busy machine. */
-    static final int FIRST_CONNECTION_MS = 20_000;
 
     private static final String IN_CLUSTER =
             "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient";
     private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
-    /** The same warning is not repeated for this long. */
-    private static final int QUIET_MS = 10_000;
 
     /** Sends a command to one master. It is called again after a redirection. */
     interface Sender {
@@ -32,14 +28,16 @@ final class Router {
 
     final Loop loop = new Loop();
     final Listeners listeners = new Listeners();
+    final Warnings warnings = new Warnings(loop);
     final Driver driver;
     private final Topology topology;
     private final Map<String, Master> masters = new HashMap<>();
 
+    /** Whether the address has proved to be right. */
     private boolean hasReached;
+
+    private boolean hasAnswered;
     private boolean isClosed;
-    private String warning = "";
-    private double warnedAt;
 
     Router(Driver driver) {
         this.driver = driver;
@@ -56,9 +54,15 @@ final class Router {
         return isClosed || driver.isShutDown();
     }
 
-    /** Whether a repeated request may succeed. If the server has never answered, the address is probably wrong. */
+    /** Whether a repeated request may succeed. Before the first answer, only a timeout says nothing of the address. */
     boolean isTemporary(Answer answer) {
-        return answer.isRefusal() ? answer.isPassingRefusal() : hasReached && !isClosed();
+        if (answer.isRefusal()) return answer.isPassingRefusal();
+        return (hasReached || answer.isTimeout()) && !isClosed();
+    }
+
+    /** Whether any master has answered a command. */
+    boolean hasAnswered() {
+        return hasAnswered;
     }
 
     boolean isSound(String address) {
@@ -76,10 +80,7 @@ final class Router {
         List<String> ping = List.of("PING");
         Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.REQUEST, first -> {
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
-            else {
-                master.prepare();
-                master.send(ping, false, Master.Lane.EXTENSION, then);
-            }
+            else master.warmUp(then);
         });
         loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, answer::complete));
         return answer;
@@ -108,26 +109,19 @@ final class Router {
         });
     }
 
-    /** Opens a connection that belongs to no master. */
-    Connection open(Connection.Opener opener, Connection.Events events) {
-        return new Connection(loop, driver, opener, 0, patienceMs(), events);
+    /** Returns a pool that belongs to no master. */
+    Pool poolOf(Connection.Opener opener) {
+        return new Pool(pool -> new Connection(loop, driver, opener, 0, pool), new Pool.Events() {});
     }
 
     /** The sentinels name another master. A grant that is still on its way from the former master must not be used. */
     void leaveMasters() {
+        hasReached |= !masters.isEmpty();
         for (Master master : masters.values()) master.close(Answer.failure("the sentinels name another master"));
         masters.clear();
         for (Listeners.Listener listener : listeners.all()) {
             if (listener.request().hasMaster()) listener.wake();
         }
-    }
-
-    /** Reports a failed extension. An outage hits all holds, so repetitions are left out. */
-    void warn(String label, Answer answer) {
-        if (answer.text().equals(warning) && Loop.now() < warnedAt + QUIET_MS) return;
-        warning = answer.text();
-        warnedAt = Loop.now();
-        loop.warn("{}: LOCK.EXTEND failed, and is repeated: {}", label, warning);
     }
 
     /** Blocks until the connections have closed, so it must not run in the loop. */
@@ -141,6 +135,7 @@ final class Router {
         });
         Loop.await(done, Request.RELEASE_MS);
         driver.close();
+        loop.flushLog();
     }
 
     private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Answer> then) {
@@ -149,7 +144,8 @@ final class Router {
             return;
         }
         sender.send(masterAt(address), asking, answer -> {
-            hasReached |= !answer.failed() || answer.isRefusal();
+            hasAnswered |= !answer.failed() || answer.isRefusal();
+            hasReached |= hasAnswered;
             Matcher redirection = answer.isRefusal() ? REDIRECTION.matcher(answer.text()) : null;
             String other = answer.wasSent() || hops > 0 || isClosed ? address : topology.alternativeTo(address, slot);
             if (!other.equals(address)) {
@@ -169,11 +165,7 @@ final class Router {
         });
     }
 
-    private double patienceMs() {
-        return hasReached ? Connection.SILENCE_MS : FIRST_CONNECTION_MS;
-    }
-
     private Master masterAt(String address) {
-        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, listeners, this::patienceMs));
+        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, listeners));
     }
 }

@@ -141,6 +141,48 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
+    void anAddressThatLettuceWouldMisreadIsRefused() {
+        String host = "127.0.0.1:" + server.port;
+        for (String rest : List.of("/1?db=2", "?db=two", "?db=1&db=2", "?username=app", "?password=x", "," + host)) {
+            assertThrows(IllegalArgumentException.class, () -> Locks.connect("redis://" + host + rest), rest);
+        }
+        for (String scheme : List.of("redis+sentinel", "redis+cluster", "redis+majority", "unix")) {
+            assertThrows(IllegalArgumentException.class, () -> Locks.connect(scheme + "://" + host + "/2"), scheme);
+        }
+        assertEquals(
+                2, Addresses.parse("redis://" + host + "/2?db=2&protocol=3").getDatabase());
+        assertEquals(2, Addresses.parse("redis-socket:///run/redis.sock?db=2").getDatabase());
+        assertEquals(
+                2,
+                Addresses.parse("redis-sentinel://" + host + "," + host + "/2#main")
+                        .getDatabase());
+    }
+
+    @Test
+    void aSentinelAndANodeMayOpenSlowly() throws Exception {
+        Proxy sentinel = closeLater(new Proxy(closeLater(Server.sentinel(server)).port));
+        Proxy node = closeLater(new Proxy(masterOfAllSlots(Server.freePort()).port));
+        sentinel.openingMs = Connection.SILENCE_MS + 1000;
+        node.openingMs = sentinel.openingMs;
+        var cluster = new Task<>(() -> Locks.connectCluster(node.uri()));
+        Locks named = closeLater(Locks.connect(sentinel.uri().replace("redis:", "redis-sentinel:") + "#main"));
+        assertTrue(named.lock("k").tryLock());
+        assertTrue(closeLater(cluster.get()).lock("k").tryLock());
+    }
+
+    @Test
+    void theClientsOwnTimeoutEndsOnlyAFirstRequestWithoutAWait() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        proxy.openingMs = 600_000;
+        Locks remote = closeLater(Locks.connect(proxy.uri() + "?timeout=4s"));
+        var patient = remote.acquireAsync("patient");
+        var error = assertThrows(LockException.class, () -> remote.lock("k").tryLock());
+        assertTrue(error.getMessage().contains("timed out"), error.getMessage());
+        proxy.openingMs = 0;
+        patient.get().close();
+    }
+
+    @Test
     void aWrongAddressOrClientFailsAtOnce() throws Exception {
         int port = Server.freePort();
         assertTrue(failureOf(closeLater(Locks.connect("redis://127.0.0.1:" + port)), "k")

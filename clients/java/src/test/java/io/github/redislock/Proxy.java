@@ -7,6 +7,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
@@ -20,6 +21,9 @@ final class Proxy implements AutoCloseable {
 
     /** The next command with this text reaches the server, and its connection then gives no more replies. */
     final AtomicReference<String> fallsSilentAt = new AtomicReference<>();
+
+    /** Each new connection forwards nothing for this long. */
+    volatile int openingMs;
 
     private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
     private final List<Socket> sockets = new CopyOnWriteArrayList<>();
@@ -55,6 +59,7 @@ final class Proxy implements AutoCloseable {
         var isSilent = new AtomicBoolean();
         var isDoomed = new AtomicBoolean();
         start(() -> {
+            Loop.await(new CompletableFuture<>(), openingMs);
             byte[] buffer = new byte[65536];
             for (int size; (size = client.getInputStream().read(buffer)) > 0; ) {
                 String text = losesReplyTo.get();

@@ -10,11 +10,14 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
+import org.slf4j.LoggerFactory;
 
 /**
  * Gives ShedLock its locks. The server stores the whole of {@code lockAtMostFor}, so a job keeps its lock through an
@@ -35,6 +38,8 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
     private final Locks locks;
     private final String prefix;
     private final LockOptions options;
+    /** The jobs that were logged because their keys held no lock of ours. */
+    private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
     /**
      * Makes a provider with the keys {@code job-lock:default:NAME}.
@@ -84,6 +89,10 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
                 return Optional.of(acquire(job, SLOW_LEASE));
             }
         } catch (LockTakenException e) {
+            // A key with other data would skip the job for ever. The old provider's lock looks the same.
+            if (e.getCause() != null && logged.add(job.getName())) {
+                LoggerFactory.getLogger(Locks.class).warn("{}, so the job is skipped", e.getMessage());
+            }
             return Optional.empty();
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
@@ -96,7 +105,9 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
     private SimpleLock acquire(LockConfiguration job, Duration shortestLease) throws InterruptedException {
         LockOptions timed = options.withFixedLease(until(job.getLockAtMostUntil(), shortestLease))
                 .withAtLeast(until(job.getLockAtLeastUntil(), Duration.ZERO));
-        return new JobLock(job, locks.acquire(prefix + job.getName(), timed));
+        Hold hold = locks.acquire(prefix + job.getName(), timed);
+        logged.remove(job.getName());
+        return new JobLock(job, hold);
     }
 
     private static Duration until(Instant end, Duration least) {

@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.LockOptions;
 import io.github.redislock.Locks;
+import io.github.redislock.Log;
 import io.github.redislock.Server;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.event.command.CommandListener;
@@ -77,6 +78,16 @@ class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTe
     @Override
     protected void assertLocked(String name) {
         assertEquals(1L, SERVER.info(key, "holders"));
+    }
+
+    @Test
+    void aJobWhoseKeyHoldsOtherDataIsLoggedOnce() {
+        SERVER.redis().rpush("job-lock:default:blocked", "data");
+        assertEquals(0, Log.count("default:blocked"));
+        var job = new LockConfiguration(Instant.now(), "blocked", ofHours(1), ZERO);
+        for (int turn = 0; turn < 3; turn++) assertTrue(provider.lock(job).isEmpty());
+        assertEquals(1, Log.count("default:blocked"));
+        SERVER.redis().del("job-lock:default:blocked");
     }
 
     @Test

@@ -1,0 +1,26 @@
+package io.github.redislock;
+
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.Map;
+
+/** Logs an error once, however often it repeats. It lives in the loop. */
+final class Warnings {
+    /** An error that has stayed away for this long counts as new. */
+    private static final int QUIET_MS = 10_000;
+
+    private final Loop loop;
+    /** The latest time of each error, with the oldest first. */
+    private final Map<String, Double> seenAt = new LinkedHashMap<>();
+
+    Warnings(Loop loop) {
+        this.loop = loop;
+    }
+
+    void once(String error, String text) {
+        Iterator<Double> times = seenAt.values().iterator();
+        while (times.hasNext() && times.next() + QUIET_MS < Loop.now()) times.remove();
+        if (seenAt.remove(error) == null) loop.warn("{}", text);
+        seenAt.put(error, Loop.now());
+    }
+}

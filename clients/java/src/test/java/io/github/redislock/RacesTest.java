@@ -1,0 +1,94 @@
+package io.github.redislock;
+
+import static io.github.redislock.Server.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.event.command.CommandListener;
+import io.lettuce.core.event.command.CommandStartedEvent;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.jspecify.annotations.NullUnmarked;
+import org.junit.jupiter.api.Test;
+
+/** The rules that depend on a rare order of events. Tasks in the package's loop force that order. */
+@NullUnmarked
+class RacesTest extends Scene {
+    @Test
+    void anExtensionThatIsReadAfterTheDeadlineDoesNotSaveTheLock() throws Exception {
+        Hold hold = locks.acquire("k", SHORT);
+        Loop loop = hold.lease.request.router.loop;
+        var isHeld = new CompletableFuture<Boolean>();
+        loop.run(() -> {
+            double deadline = Loop.now() + hold.lease.remainingMs();
+            sleepUntil(deadline - 1000);
+            hold.lease.wake();
+            // After a timer, the loop takes a task before the next timer. That task is the reply.
+            Runnable stall = () -> {
+                sleepUntil(deadline + 1);
+                loop.run(() -> isHeld.complete(hold.isHeld()));
+            };
+            loop.new Timer(stall).set(0);
+        });
+        assertFalse(isHeld.get());
+    }
+
+    @Test
+    void aRequestWhoseReplyIsLostIsCancelled() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = closeLater(Locks.connect(proxy.uri()));
+        Hold outer = remote.acquire("outer", LONG);
+        String owner = outer.lease.request.owner.name; // A nested request has the same owner.
+        proxy.losesReplyTo.set("LOCK.ACQUIRE");
+        assertThrows(LockException.class, () -> outer.acquire(List.of("k"), LONG.withWait(Duration.ZERO)));
+        eventually("the request has ended", () -> server.calls("lock.release") > 0);
+        assertNull(server.call("LOCK.ACQUIRE", "k", owner, 600_000), "a delayed request is granted");
+    }
+
+    @Test
+    void aNotificationDuringARequestRepeatsItWithoutAPause() throws Exception {
+        RedisClient client = closeLater(RedisClient.create(server.uri()));
+        var requests = new AtomicInteger();
+        client.addListener(new CommandListener() {
+            @Override
+            public void commandStarted(CommandStartedEvent event) {
+                if (event.getCommand().getType().toString().equals("LOCK.ACQUIRE")) requests.incrementAndGet();
+            }
+        });
+        Locks own = closeLater(Locks.of(client));
+        Router router = own.acquire("other", LONG).lease.request.router;
+        take("k");
+        own.acquireAsync("k");
+        server.expectWaiters("k", 1);
+        var repeats = new CompletableFuture<Integer>();
+        router.loop.run(() -> {
+            for (Listeners.Listener listener : router.listeners.all()) {
+                if (!(listener instanceof Wait wait)) continue;
+                wait.wake(); // A request is now under way.
+                wait.wake();
+            }
+            int before = requests.get();
+            // This reply follows that of the request.
+            router.send(-1, List.of("PING"), Master.Lane.REQUEST, pong -> repeats.complete(requests.get() - before));
+        });
+        assertTrue(repeats.get() > 0);
+    }
+
+    @Test
+    void theLastLeaseEndsWithAtMost() throws Exception {
+        Hold hold = locks.acquire("k", LONG.withAtMost(Duration.ofMinutes(12)));
+        var term = new Term(hold.lease.request, 0);
+        assertEquals(600_000, term.stepAt(60_000).ms());
+        assertEquals(320_000, term.stepAt(400_000).ms());
+    }
+
+    private static void sleepUntil(double time) {
+        Loop.await(new CompletableFuture<>(), time - Loop.now());
+    }
+}
