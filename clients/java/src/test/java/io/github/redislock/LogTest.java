@@ -35,6 +35,16 @@ class LogTest extends Scene {
     }
 
     @Test
+    void aWaitThatHasLoggedErrorsStillLogsAQuarantine() {
+        Server closed = closeLater(new Server("redislock.quarantine yes"));
+        closed.redis().set("unlucky", "data");
+        closeLater(Locks.connect(closed.uri())).acquireAsync("unlucky");
+        eventually("the errors are logged", () -> Log.count("unlucky: the wait has met only errors") == 1);
+        closed.redis().del("unlucky");
+        eventually("the quarantine is logged", () -> Log.count("unlucky: the server grants no locks: QUARANTINE") == 1);
+    }
+
+    @Test
     void tryLockLogsAKeyWithOtherDataOnce() {
         server.redis().rpush("data:first", "data");
         server.redis().rpush("data:second", "data");
