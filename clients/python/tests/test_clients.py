@@ -126,7 +126,8 @@ async def test_guard_avoids_a_forgotten_connection(library: Any, setup: Single, 
     locks = AsyncLocks(library.Redis(host=HOST, port=proxy.port), ttl=LONG)
     async with locks.lock("k") as hold:
         proxy.cut(b"ACQUIRE")
-        monkeypatch.setattr("redislock._connection.IDLE_AFTER", 0)
+        monkeypatch.setattr("redislock._connection.IDLE_AFTER", 1)
+        await asyncio.sleep(1)
         assert await hold.guard("INCR", "count") == 1
     await locks.close()
 
