@@ -135,7 +135,8 @@ suite('node-redis', {
 
 suite('cluster', {
   async 'the client times out while it looks for the slots'(scene) {
-    const { port, redis, program } = await scene.server('cluster-enabled yes', 'cluster-port {port2}');
+    const settings = ['cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`];
+    const { port, redis, program } = await scene.server(...settings);
     await redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383);
     await eventually('the cluster is up', async () => (await redis.cluster('INFO')).includes('state:ok'));
     program.child.kill('SIGSTOP');
