@@ -13,6 +13,7 @@ const OUR_THREADS = Symbol.for('redis-lock-client.threads');
 
 interface ExitRouter {
   endpoints(): Address[];
+  openingMs(): number;
 }
 
 /** A wait or a hold, as the end of the process sees it. */
@@ -101,9 +102,11 @@ export function endInThread(requests: ExitRequest[]): void {
   const threads = [...new Set(requests.map(({ router }) => router))].flatMap((router) => {
     const own = requests.filter((request) => request.router === router);
     const steps = startThread(router, own);
-    return steps ? [{ steps, own }] : [];
+    return steps ? [{ steps, own, openingMs: router.openingMs() }] : [];
   });
-  for (const [step, ms] of [START_MS, RELEASE_MS].entries()) {
+  // The thread cannot use the open connections, so a distant server gets the time for a new one.
+  const connectMs = 2 * Math.max(0, ...threads.map(({ openingMs }) => openingMs));
+  for (const [step, ms] of [START_MS, connectMs + RELEASE_MS].entries()) {
     const end = now() + ms;
     for (const { steps } of threads) Atomics.wait(steps, 0, step, end - now());
   }
