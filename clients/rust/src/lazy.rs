@@ -3,8 +3,8 @@
 use crate::background::Background;
 use crate::clock::BootTime;
 use crate::connection::Connection;
+use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::master::Master;
 use crate::mutex::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl LazyConnection {
     }
 
     /// Returns the connection if it leads to this master, and works.
-    pub fn usable(&self, master: &Master) -> Option<Arc<Connection>> {
+    pub fn usable(&self, master: &Endpoint) -> Option<Arc<Connection>> {
         let mut state = lock(&self.state);
         let connection = state.connection.clone();
         let connection = connection.filter(|it| it.is_usable() && it.address == master.address)?;
@@ -48,7 +48,7 @@ impl LazyConnection {
 
     /// Returns the connection, and opens it if necessary. After a failure, returns the same error
     /// until `pause` has passed.
-    pub async fn connect(self: &Arc<Self>, master: &Arc<Master>, pause: Duration) -> Opened {
+    pub async fn connect(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) -> Opened {
         let start = BootTime::now();
         loop {
             let opening_ended = self.opening_ended.notified();
@@ -64,7 +64,7 @@ impl LazyConnection {
 
     fn outcome_or_open(
         self: &Arc<Self>,
-        master: &Arc<Master>,
+        master: &Arc<Endpoint>,
         start: BootTime,
         pause: Duration,
     ) -> Option<Opened> {
@@ -83,7 +83,7 @@ impl LazyConnection {
         None
     }
 
-    fn open(self: &Arc<Self>, master: &Arc<Master>) -> Background {
+    fn open(self: &Arc<Self>, master: &Arc<Endpoint>) -> Background {
         // The master owns this task, so the task must keep neither the master nor this place.
         let lazy = Arc::downgrade(self);
         let owner = Arc::downgrade(master);

@@ -3,9 +3,8 @@
 use crate::client::Client;
 use crate::connection::PATIENCE;
 use crate::error::Error;
-use crate::master::Lane;
+use crate::master::{Lane, Route};
 use crate::owner::Owner;
-use crate::router::Route;
 use redis::Cmd;
 use std::time::Duration;
 use tokio::sync::oneshot;

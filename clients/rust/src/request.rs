@@ -2,6 +2,7 @@
 
 use crate::hold::Hold;
 use crate::lock::Lock;
+use crate::memory_server::Holder;
 use crate::owner::Owner;
 use crate::validity::Loss;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,6 +55,14 @@ impl Drop for Request {
                     hold.log_failed_release(&error);
                 }
             }
+        }
+    }
+}
+
+impl Holder for Request {
+    fn lose(&self, token: i64) {
+        if let Some(hold) = self.hold.get().filter(|hold| hold.token().get() == token) {
+            hold.validity().lose(Loss::Ended);
         }
     }
 }

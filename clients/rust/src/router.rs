@@ -7,9 +7,8 @@ use crate::clock::{BootTime, sleep_until};
 use crate::cluster::{ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
 use crate::error::{Error, ErrorKind};
-use crate::lazy::LazyConnection;
-use crate::master::{Lane, Master};
-use crate::memory;
+use crate::master::{Lane, Master, Route};
+use crate::memory_server;
 use crate::mutex::lock;
 use crate::opener::Opener;
 use crate::slot::{Slot, slot_of};
@@ -36,7 +35,7 @@ pub(crate) enum Topology {
     #[cfg_attr(not(feature = "cluster"), allow(dead_code))]
     Cluster,
     Quorum,
-    Memory(Arc<memory::Server>),
+    Memory(Arc<memory_server::Server>),
     #[cfg(feature = "connection-manager")]
     Manager(redis::aio::ConnectionManager),
 }
@@ -72,21 +71,6 @@ pub(crate) struct Router {
     named: watch::Sender<Option<Arc<Master>>>,
 }
 
-/// How a command travels.
-#[derive(Clone, Copy)]
-pub(crate) struct Route<'a> {
-    pub key: &'a [u8],
-    pub lane: Lane,
-    /// The connection of a `SESSION`, which replaces those of the lane.
-    pub session: Option<&'a Arc<LazyConnection>>,
-    /// The silence after which the connection is set aside. A request then fails. Other commands
-    /// keep waiting, because a late reply is still useful. They fail only if their connection was
-    /// idle.
-    pub patience: Duration,
-    /// A release has little time, so it takes any free connection before it opens one.
-    pub is_release: bool,
-}
-
 /// A reply that is no error.
 pub(crate) struct Answer {
     /// The time before the command was sent, but after its connection was open.
@@ -114,7 +98,7 @@ impl Router {
         matches!(self.topology, Topology::Quorum)
     }
 
-    pub fn memory(&self) -> Option<&memory::Server> {
+    pub fn memory(&self) -> Option<&memory_server::Server> {
         if let Topology::Memory(server) = &self.topology { Some(server) } else { None }
     }
 

@@ -3,9 +3,9 @@
 use crate::background::Background;
 use crate::clock::BootTime;
 use crate::connection::{BACK_OFF, Connection, PATIENCE};
+use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind};
 use crate::listeners::Listeners;
-use crate::master::Master;
 use crate::mutex::lock;
 use crate::opener::Opener;
 use crate::owner::Owner;
@@ -84,7 +84,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    pub fn start(master: &Master, channels: &Arc<Channels>) -> Self {
+    pub fn start(master: &Endpoint, channels: &Arc<Channels>) -> Self {
         let (wishes, received) = mpsc::unbounded_channel();
         let opener = Arc::clone(&master.opener);
         let task = serve(master.server.clone(), opener, Arc::clone(channels), received);

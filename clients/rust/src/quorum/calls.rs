@@ -24,7 +24,7 @@ pub(super) type Call = Pin<Box<dyn Future<Output = CallResult> + Send>>;
 /// stay in order.
 pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
     let lazy = node.choose(Lane::Quorum);
-    let connection = lazy.connect(node, RECONNECT_PAUSE).await?;
+    let connection = lazy.connect(&node.endpoint, RECONNECT_PAUSE).await?;
     let dead = async {
         let silence = connection.silent(MAX_SILENCE).await;
         let _alone = node.probe.lock().await;

@@ -1,0 +1,176 @@
+//! The server of the locks in memory.
+
+use crate::clock::BootTime;
+use crate::error::{Error, ErrorKind};
+use crate::mutex::lock;
+use crate::subscription::Channels;
+use redis::{Arg, Cmd, Value};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+/// A request that may have a hold.
+pub(crate) trait Holder: Send + Sync {
+    /// Marks the hold as lost, if it has this token.
+    fn lose(&self, token: i64);
+}
+
+/// A hold, or a position in the queue if it has no token.
+struct Entry {
+    keys: Vec<Vec<u8>>,
+    owner: Vec<u8>,
+    limit: usize,
+    token: Option<i64>,
+    until: BootTime,
+}
+
+impl Entry {
+    fn has(&self, key: &[u8]) -> bool {
+        self.keys.iter().any(|own| own == key)
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// In the order of their first requests.
+    entries: Vec<Entry>,
+    last_token: i64,
+    writes: Vec<Vec<String>>,
+    requests: Vec<Weak<dyn Holder>>,
+}
+
+impl State {
+    /// Returns whether the holders and the earlier waiters leave room on each key of an entry.
+    fn admits(&self, index: usize) -> bool {
+        self.entries[index].keys.iter().all(|key| {
+            let users = || self.entries[..=index].iter().filter(|entry| entry.has(key));
+            let count = users().count();
+            users().all(|user| count <= user.limit)
+        })
+    }
+
+    fn guard(&mut self, key: &[u8], token: i64, write: &[Vec<u8>]) -> Result<Value, Error> {
+        if !self.entries.iter().any(|entry| entry.token == Some(token) && entry.has(key)) {
+            return Err(Error::new(ErrorKind::Lost, "STALE the token is not live"));
+        }
+        self.writes.push(write.iter().map(|word| String::from_utf8_lossy(word).into()).collect());
+        Ok(Value::Okay)
+    }
+}
+
+/// Answers the commands of the crate as a server would.
+pub(crate) struct Server {
+    pub channels: Arc<Channels>,
+    state: Mutex<State>,
+}
+
+impl Server {
+    pub fn new() -> Self {
+        Self { channels: Arc::new(Channels::new()), state: Mutex::default() }
+    }
+
+    pub fn writes(&self) -> Vec<Vec<String>> {
+        self.state().writes.clone()
+    }
+
+    /// Ends all holds of a key, and tells their holders. Returns whether there were any.
+    pub fn lose(&self, key: &[u8]) -> bool {
+        let mut state = self.state();
+        let holds = self.remove(&mut state, |entry| entry.token.is_some() && entry.has(key));
+        for request in state.requests.iter().filter_map(Weak::upgrade) {
+            holds.iter().filter_map(|entry| entry.token).for_each(|token| request.lose(token));
+        }
+        // A grant can still be on its way to the caller.
+        for entry in &holds {
+            self.channels.listeners.wake(&entry.owner);
+        }
+        !holds.is_empty()
+    }
+
+    /// Lets [`Server::lose`] reach the hold of a request.
+    pub fn watch(&self, request: Weak<dyn Holder>) {
+        let requests = &mut self.state().requests;
+        requests.retain(|request| request.strong_count() > 0);
+        requests.push(request);
+    }
+
+    pub fn answer(&self, command: &Cmd) -> Result<Value, Error> {
+        let words: Vec<_> = command.args_iter().map(bytes).collect();
+        let name = &words[0];
+        let mut state = self.state();
+        if name == b"LOCK.GUARD" {
+            return state.guard(&words[1], number(&words[2]), &words[3..]);
+        }
+        let (keys, rest) = match name.starts_with(b"LOCK.M") {
+            true => words[2..].split_at(number(&words[1])),
+            false => words[1..].split_at(1),
+        };
+        let owner = &rest[0];
+        let options = &rest[1..];
+        let option = |name: &str| options.iter().position(|word| word == name.as_bytes());
+        let after = |index: usize| BootTime::now() + Duration::from_millis(number(&options[index]));
+        let is_own = |entry: &Entry| entry.owner == *owner && entry.keys == keys;
+        if name.ends_with(b"RELEASE") {
+            let was_held = self.remove(&mut state, is_own).iter().any(|own| own.token.is_some());
+            return Ok(Value::Int(was_held.into()));
+        }
+        if name.ends_with(b"EXTEND") {
+            let hold = state.entries.iter_mut().find(|it| is_own(it) && it.token.is_some());
+            let Some(hold) = hold else { return Ok(Value::Int(0)) };
+            hold.until =
+                if option("EXACT").is_some() { after(0) } else { after(0).max(hold.until) };
+            return Ok(Value::Int(1));
+        }
+        let index = state.entries.iter().position(is_own).unwrap_or(state.entries.len());
+        let is_new = index == state.entries.len();
+        if is_new {
+            let limit = match option("LIMIT") {
+                Some(index) => number(&options[index + 1]),
+                None if option("SHARED").is_some() => usize::MAX,
+                None => 1,
+            };
+            let owner = owner.clone();
+            let until = BootTime::now();
+            state.entries.push(Entry { keys: keys.to_vec(), owner, limit, token: None, until });
+        }
+        if state.entries[index].token.is_none() && state.admits(index) {
+            state.last_token += 1;
+            state.entries[index].token = Some(state.last_token);
+        }
+        let token = state.entries[index].token;
+        match (token, option("QUEUE")) {
+            (Some(_), _) => state.entries[index].until = after(0),
+            (None, Some(queue)) => state.entries[index].until = after(queue + 1),
+            (None, None) if is_new => _ = self.remove(&mut state, is_own),
+            (None, None) => {}
+        }
+        Ok(token.map_or(Value::Nil, Value::Int))
+    }
+
+    /// Locks the state, and removes what has expired.
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = lock(&self.state);
+        self.remove(&mut state, |entry| entry.until.is_over());
+        state
+    }
+
+    /// Returns the entries that it has removed, and wakes the waiters that can now get their locks.
+    fn remove(&self, state: &mut State, matches: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        let (removed, rest): (Vec<_>, _) = state.entries.drain(..).partition(matches);
+        state.entries = rest;
+        for (index, entry) in state.entries.iter().enumerate() {
+            if !removed.is_empty() && entry.token.is_none() && state.admits(index) {
+                self.channels.listeners.wake(&entry.owner);
+            }
+        }
+        removed
+    }
+}
+
+fn bytes(argument: Arg<&[u8]>) -> Vec<u8> {
+    if let Arg::Simple(bytes) = argument { bytes.to_vec() } else { Vec::new() }
+}
+
+/// Parses a number that the crate has written.
+fn number<T: std::str::FromStr + Default>(word: &[u8]) -> T {
+    String::from_utf8_lossy(word).parse().unwrap_or_default()
+}
