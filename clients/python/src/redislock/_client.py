@@ -110,8 +110,11 @@ class Connector:
 def own_settings(pool: Any, limit: float = math.inf) -> dict[str, Any]:
     """Returns all settings of a pool, changed so that a command is sent once, and nothing waits for ever."""
     settings = {name: value for name, value in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
+    # A client that limits only the time to connect gets a like limit for the handshake.
+    to_connect = settings.get("socket_connect_timeout") or DEFAULT_TIMEOUT
+    fallback = settings.get("socket_timeout") or max(to_connect, REPLY_TIMEOUT)
     for name in _TIMEOUTS:
-        settings[name] = min(settings.get(name) or settings.get("socket_timeout") or DEFAULT_TIMEOUT, limit)
+        settings[name] = min(settings.get(name) or fallback, limit)
     return {**settings, "protocol": 2}
 
 
