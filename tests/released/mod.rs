@@ -4,33 +4,25 @@
 //! them, because they must stay exactly as users have them. Only the tests whose names begin with
 //! `upgrade` run a released module.
 
+/// Defines one test that calls the function `$name` of the parent module with one release.
+macro_rules! release_test {
+    ($test:ident, $release:ident, $(#[$attribute:meta])* $name:ident) => {
+        #[test]
+        $(#[$attribute])*
+        fn $test() {
+            super::$name(super::Release::$release);
+        }
+    };
+}
+
 /// Turns functions that take a `Release` into one test for each release.
 macro_rules! for_each_release {
     ($($(#[$attribute:meta])* $name:ident,)+) => {$(
         mod $name {
-            #[test]
-            $(#[$attribute])*
-            fn release_1() {
-                super::$name(super::Release::FIRST);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn release_2() {
-                super::$name(super::Release::SECOND);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn release_3() {
-                super::$name(super::Release::THIRD);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn release_4() {
-                super::$name(super::Release::FOURTH);
-            }
+            release_test!(release_1, FIRST, $(#[$attribute])* $name);
+            release_test!(release_2, SECOND, $(#[$attribute])* $name);
+            release_test!(release_3, THIRD, $(#[$attribute])* $name);
+            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
         }
     )+};
 }
@@ -39,17 +31,8 @@ macro_rules! for_each_release {
 macro_rules! for_each_release_with_notes {
     ($($(#[$attribute:meta])* $name:ident,)+) => {$(
         mod $name {
-            #[test]
-            $(#[$attribute])*
-            fn release_3() {
-                super::$name(super::Release::THIRD);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn release_4() {
-                super::$name(super::Release::FOURTH);
-            }
+            release_test!(release_3, THIRD, $(#[$attribute])* $name);
+            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
         }
     )+};
 }
