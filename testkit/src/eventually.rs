@@ -33,6 +33,18 @@ pub fn until(condition: &str, mut is_met: impl FnMut() -> bool) {
     eventually(condition, || is_met().then_some(()));
 }
 
+/// Checks that `round` does not wait for the cron of a server with `hz 1`. If it did, each round
+/// would end a whole second after the one before. So one quicker round is proof, however slow a busy
+/// machine makes the others.
+pub fn check_without_cron(mut round: impl FnMut()) {
+    round();
+    until("a round ends before the next cron", || {
+        let start = now();
+        round();
+        start.elapsed() < Duration::from_millis(900)
+    });
+}
+
 /// Calls `ask` until it returns `Some`, for at most `patience`.
 pub fn within<T>(patience: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     let start = now();

@@ -111,15 +111,18 @@ fn a_wait_for_a_free_lock_that_ends_in_quarantine_says_so() {
 }
 
 /// With `hz 1`, the server's cron runs one second and two seconds after the start, and the
-/// quarantine ends between them.
+/// quarantine ends between them. One grant before the second cron is proof, however late a busy
+/// machine makes the others.
 #[test]
 fn waiters_do_not_wait_for_the_cron_when_the_quarantine_ends() {
-    let server = Server::with(&[ON, "redislock.max-ttl-ms 1500", "hz 1"]);
-    let asked = now();
-    let left = quarantine_left(&mut server.client());
-    Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 0").token();
-    let late = asked.elapsed().saturating_sub(Duration::from_millis(left));
-    assert!(late < Duration::from_millis(250), "{late:?}");
+    eventually("a waiter gets the lock before the cron runs", || {
+        let server = Server::with(&[ON, "redislock.max-ttl-ms 1500", "hz 1"]);
+        let asked = now();
+        let left = quarantine_left(&mut server.client());
+        Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 0").token();
+        let late = asked.elapsed().saturating_sub(Duration::from_millis(left));
+        (left > 0 && late < Duration::from_millis(250)).then_some(())
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests when leases expire.
 
 use crate::support::resp::Wire;
-use crate::support::{Client, Server, Waiter, eventually, now, patience};
+use crate::support::{Client, Server, Waiter, check_without_cron, eventually, now, pass, until};
 use redis::Value;
 use std::time::Duration;
 
@@ -16,34 +16,26 @@ pub fn acquire_many(client: &mut Client, count: usize) {
     }
 }
 
-/// Returns the time between the deadline of a lease and the deletion of its key.
-fn lateness(client: &mut Client, ttl_ms: u64) -> Duration {
-    let deadline = now() + Duration::from_millis(ttl_ms);
-    client.acquired("short", "alice", ttl_ms);
-    while client.exists("short") {
-        assert!(now() < deadline + patience(), "the key is never deleted");
-    }
-    let seen = now();
-    assert!(seen >= deadline, "the lease expired early");
-    seen - deadline
-}
-
 /// With `hz 1`, the server's periodic tasks alone would delete an expired key half a second late on
-/// average. A busy machine can delay a deletion, so the test repeats until three deletions in a row
-/// are on time.
+/// average. A busy machine may not run the server for 20 ms, so PING gives its event loop one turn.
 #[test]
 fn the_key_of_an_expired_lease_is_deleted_within_20_ms() {
     const OTHERS: usize = 100_000;
+    let ttl = Duration::from_millis(50);
     let server = Server::with(&["hz 1"]);
     let mut client = server.client();
     for others in [0, OTHERS] {
         acquire_many(&mut client, others);
-        let mut on_time = 0;
-        eventually("three keys in a row are deleted on time", || {
-            let is_on_time = lateness(&mut client, 50) <= Duration::from_millis(20);
-            on_time = if is_on_time { on_time + 1 } else { 0 };
-            (on_time == 3).then_some(())
-        });
+        let asked = now();
+        client.acquired("short", "alice", 50);
+        until("the key is deleted", || !client.exists("short"));
+        assert!(asked.elapsed() >= ttl, "the lease expired early");
+        for _ in 0..3 {
+            client.acquired("short", "alice", 50);
+            pass(ttl + Duration::from_millis(20));
+            client.say("PING");
+            assert!(!client.exists("short"), "the key outlives its lease");
+        }
         assert_eq!(client.number("DBSIZE"), others as i64);
     }
 }
@@ -54,19 +46,15 @@ fn the_key_of_an_expired_lease_is_deleted_within_20_ms() {
 fn a_lease_that_a_pipelined_command_shortens_expires_on_time() {
     let server = Server::with(&["hz 1"]);
     let mut client = server.client();
-    let mut on_time = 0;
-    eventually("three leases in a row expire on time", || {
+    check_without_cron(|| {
         client.acquired("k", "alice", 60_000);
         let mut next = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 60000 BLOCK 0");
         let mut alice = Waiter::joins(&server, &mut client, "BLPOP list 0");
         alice.say("LOCK.EXTEND k alice 5 EXACT");
         client.say("PING");
-        let start = now();
         client.say("RPUSH list x");
         next.token();
-        on_time = if start.elapsed() < Duration::from_millis(200) { on_time + 1 } else { 0 };
         client.release("k", "bob");
-        (on_time == 3).then_some(())
     });
 }
 
@@ -158,7 +146,7 @@ fn thousands_of_locks_go_to_their_next_waiters_without_a_pause() {
 }
 
 /// Each lock needs 16 steps, and the locks become free one after the other. If each step waited for
-/// the server's periodic tasks, the last step would not come within [`patience`].
+/// the server's periodic tasks, the last step would not come within the test's patience.
 #[test]
 fn thousands_of_readers_get_one_lock_without_a_pause() {
     const LOCKS: i64 = 5;

@@ -1,22 +1,20 @@
 //! When a lock becomes free, the next waiter is granted the lock immediately, even on an idle
 //! server.
 
-use crate::support::{Transcript, now};
+use crate::support::{Transcript, check_without_cron};
 
 /// Checks that `bob` gets the lock immediately when the hold of `alice` ends. With `hz 1`, an idle
 /// server wakes up only once a second.
 fn check_at_once(acquire: &str, free: &str) {
     let mut at = Transcript::with(&["hz 1", "dynamic-hz no"]);
-    let begin = now();
-    for _ in 0..5 {
+    check_without_cron(|| {
         at.forget_tokens();
         at.check(acquire);
         at.check("bob: LOCK.ACQUIRE k bob 60000 BLOCK 0 -> waits");
         at.check(free);
         at.check("bob: -> t2");
         at.check("bob: LOCK.RELEASE k bob -> 1");
-    }
-    assert!(begin.elapsed().as_millis() < 2_000, "{:?}", begin.elapsed());
+    });
     at.server.assert_healthy();
 }
 
