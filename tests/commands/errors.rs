@@ -93,7 +93,7 @@ fn the_syntax_of_options_is_checked() {
         LOCK.RELEASE held alice NX      -> ERR syntax error: 'NX' is not part of LOCK.RELEASE key owner [TOKEN token] [CANCEL ms]
         LOCK.FENCE held 5 6             -> ERR syntax error: '6' is not part of LOCK.FENCE key [token]
         LOCK.EXTEND held alice 9 SHARED -> ERR syntax error: 'SHARED' is not part of LOCK.EXTEND key owner ttl-ms [[TOKEN token] [EXACT] [NOTIFY channel] | RAISE token]
-        LOCK.ACQUIRE free alice 9 NX    -> ERR syntax error: 'NX' is not part of LOCK.ACQUIRE key owner ttl-ms [BLOCK timeout-ms | [QUEUE keep-ms] [NOTIFY channel]] [SESSION] [SHARED | LIMIT n] [COOLDOWN ms] [RAISE token]
+        LOCK.ACQUIRE free alice 9 NX    -> ERR syntax error: 'NX' is not part of LOCK.ACQUIRE key owner ttl-ms [BLOCK timeout-ms | QUEUE keep-ms] [NOTIFY channel] [SESSION] [SHARED | LIMIT n] [COOLDOWN ms] [RAISE token]
         LOCK.ACQUIRE free alice 9 \"\"              -> ERR syntax error: '' is not part...
         LOCK.ACQUIRE free alice 9 TOKEN 5           -> ERR syntax error: 'TOKEN' is not part...
         LOCK.ACQUIRE free alice 9 BLOCK 5 NX        -> ERR syntax error: 'NX' is not part...
@@ -121,7 +121,6 @@ fn the_syntax_of_options_is_checked() {
         LOCK.ACQUIRE free alice 9 BLOCK 5 QUEUE 5   -> ERR syntax error: use either BLOCK or QUEUE
         LOCK.EXTEND held alice 9 RAISE 5 TOKEN 5    -> ERR syntax error: use either TOKEN or RAISE
         LOCK.EXTEND held alice 9 RAISE 5 EXACT      -> ERR syntax error: use either EXACT or RAISE
-        LOCK.ACQUIRE free alice 9 BLOCK 5 NOTIFY c  -> ERR syntax error: use either BLOCK or NOTIFY
         LOCK.EXTEND held alice 9 RAISE 5 NOTIFY c   -> ERR syntax error: use either NOTIFY or RAISE
 
         LOCK.ACQUIRE free alice 9 BLOCK     -> ERR syntax error: BLOCK needs a value

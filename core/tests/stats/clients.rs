@@ -236,7 +236,7 @@ impl World {
                         self.give_up(who);
                     }
                 }
-                Effect::Publish { owner, .. } => {
+                Effect::Publish { message: owner, .. } => {
                     let is_named = |client: &Client| *client.request.owner == *owner;
                     self.hear_of_grant(self.clients.iter().position(is_named).expect("a client"));
                 }
