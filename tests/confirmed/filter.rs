@@ -1,7 +1,7 @@
 //! The command filter takes only answers, and only the answer to the latest question counts.
 
-use super::group::Node;
-use crate::support::{Stream, eventually};
+use super::group::{Node, join};
+use crate::support::{Stream, eventually, until};
 use redis::Value;
 use redis_lock_core::{Answer, Content, Message, Summary};
 
@@ -64,6 +64,34 @@ fn the_filter_exists_only_while_the_setting_is_on() {
         });
         assert_eq!(answer(&mut replica, question, &secret), is_on);
     }
+}
+
+fn has_filter(node: &mut Node) -> bool {
+    !node.admin.text("INFO modules").contains(",filters=0,")
+}
+
+#[test]
+fn the_filter_and_its_secret_end_when_no_answer_is_due() {
+    let mut nodes = [(); 3].map(|()| Node::with(&[]));
+    join(&mut nodes);
+    let [master, replica, _] = &mut nodes;
+    let (_, old_secret) = question(&mut Stream::of(master.server.port()));
+    assert!(has_filter(master));
+    until("the filters end", || !has_filter(master) && !has_filter(replica));
+
+    // An answer is a lock without holds, like a lock that was renamed.
+    master.acquired("k", "alice");
+    let script = "redis.call('RENAME', 'k', 'empty') return redis.call('DUMP', 'empty')";
+    let dump = master.admin.bytes(&["EVAL", script, "0"]);
+    let late = [&b"{redislock}:answer"[..], &old_secret].concat();
+    assert!(master.admin.try_call(&[&b"RESTORE"[..], &late, b"0", &dump]).is_err());
+    assert_eq!(master.admin.texts("KEYS {redislock}:*"), [""; 0]);
+    master.admin.call(&[&b"RESTORE"[..], b"other", b"0", &dump]);
+
+    let (_, new_secret) = question(&mut Stream::of(master.server.port()));
+    assert_ne!(new_secret, old_secret);
+    assert!(has_filter(master));
+    master.reaches("redislock_one_holder", "ok");
 }
 
 #[test]
