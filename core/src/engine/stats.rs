@@ -35,11 +35,6 @@ impl Engine {
         }
     }
 
-    /// Begins the figures of a server that has just started.
-    pub(super) fn reset_stats(&mut self) {
-        self.begin_stats("start");
-    }
-
     /// Forgets the figures, and begins a new [`Period`].
     pub(super) fn begin_stats(&mut self, cause: &'static str) {
         self.out.stats.clear(cause);

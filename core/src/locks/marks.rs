@@ -40,7 +40,7 @@ impl Locks {
         self.inspection = Inspection { next: 0, is_refiling: true };
     }
 
-    /// Passes about `max` holds to `stats`. After the last slot of the table, the next call starts
+    /// Passes about `max` holds to `stats`, or fewer while it matches keys against patterns. After the last slot of the table, the next call starts
     /// again at the first slot.
     pub fn inspect(&mut self, max: u32, stats: &mut Recorder) {
         let mut left = max as usize;
@@ -54,19 +54,18 @@ impl Locks {
         }
     }
 
-    /// Returns the number of holds in the slot.
+    /// Returns the cost of the work, counted in holds.
     fn inspect_slot(&mut self, slot: u32, stats: &mut Recorder) -> usize {
         let id = self.table.at(slot).map(|(id, _)| id);
         let Some(lock) = id.and_then(|id| self.table.get_mut(id)) else { return 0 };
-        for hold in lock.holds.iter_mut() {
-            if self.inspection.is_refiling
-                && let Some(db) = self.spaces.db_of(lock.space)
-            {
-                stats.refile_hold(db, &lock.key, hold);
-            }
-            stats.inspect_hold(&lock.key, hold);
+        let mut cost = lock.holds.len();
+        if self.inspection.is_refiling
+            && let Some(db) = self.spaces.db_of(lock.space)
+        {
+            cost += stats.refile(db, &lock.key, &mut lock.holds);
         }
-        lock.holds.len()
+        lock.holds.iter().for_each(|hold| stats.inspect_hold(&lock.key, hold));
+        cost
     }
 
     pub fn marked_holds(&self) -> u64 {

@@ -3,6 +3,7 @@
 use super::families::{Families, TallyId};
 use super::figures::Figures;
 use super::mark::Mark;
+use super::names::shorten;
 use crate::containers::bytes::Bytes;
 use crate::locks::hold::{EndReason, Hold};
 use crate::locks::table::KeyRef;
@@ -116,10 +117,20 @@ impl Recorder {
         figures.keep_if_longest(us, key, &hold.owner);
     }
 
-    /// Moves a live hold to the family that its key has now.
-    pub fn refile_hold(&mut self, db: u32, key: &[u8], hold: &mut Hold) {
+    /// Moves the live holds of a lock to the family that its key has now. Returns the cost, as the
+    /// number of holds that [`Recorder::inspect_hold`] could handle in the same time.
+    pub fn refile(&mut self, db: u32, key: &[u8], holds: &mut [Hold]) -> usize {
+        if holds.iter().any(|hold| hold.mark.is_some())
+            && let Some(id) = self.families.find(db, key)
+        {
+            holds.iter_mut().for_each(|hold| self.move_hold(hold, id));
+        }
+        // Each pattern can read the whole key, and so does the rule for keys without a pattern.
+        (self.patterns().len() + 1) * (shorten(key).len() + 32) / 128
+    }
+
+    fn move_hold(&mut self, hold: &mut Hold, id: TallyId) {
         let Some(mark) = hold.mark else { return };
-        let Some(id) = self.families.find(db, key) else { return };
         if let Some((tally, _)) = self.families.get(mark.tally()) {
             tally.holders = tally.holders.saturating_sub(1);
         }

@@ -214,6 +214,26 @@ fn a_holder_follows_a_new_pattern_and_a_swap_of_databases() {
 }
 
 #[test]
+fn one_step_matches_only_a_few_long_keys_against_many_patterns() {
+    const HOLDS: u64 = 1_000;
+    let mut site = Site::new();
+    for number in 0..HOLDS {
+        site.acquire(0, &format!("{}:last:{number}", "x".repeat(240)), b"alice");
+    }
+    let names = (1..30).map(|number| format!("name{number}")).chain(["last".into()]);
+    let patterns = Vec::from_iter(names.map(|name| Bytes::from(format!("*:{name}:*").as_bytes())));
+    site.server.step(site.now, Event::Stats(Stats::Patterns(&patterns)));
+    let mut moved = Vec::new();
+    for _ in 0..10 {
+        site.server.step(site.now, Event::Stats(Stats::Inspect { max: 8_192 }));
+        let rows = site.server.engine.families(site.now.boot);
+        moved.extend(rows.iter().find(|row| row.name == b"*:last:*").map(|row| row.holders));
+    }
+    assert!(moved[0] < 200, "{moved:?}");
+    assert_eq!(moved.last(), Some(&HOLDS));
+}
+
+#[test]
 fn holders_and_waiters_follow_their_family_when_it_joins_another_or_is_reset() {
     let mut site = Site::new();
     let keys = Vec::from_iter((0..1_000).map(|_| site.key("user:%")));
