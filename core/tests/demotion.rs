@@ -55,7 +55,7 @@ fn each_holder_hears_of_a_demotion_once_even_if_the_new_master_ends_its_hold_fir
     let owners: Vec<_> = (10..40).map(|number| format!("owner {number}").into_bytes()).collect();
     for (owner, key) in owners.iter().zip(["a", "b", "c"].into_iter().cycle()) {
         let request = Request::new(&[key], owner, Action::acquire(spec, Wait::No));
-        server.send(NOW, &Request { has_notify: true, ..request });
+        server.send(NOW, &Request { notify: Some(b"news"[..].into()), ..request });
     }
 
     server.step(NOW, Event::Demoted);

@@ -7,6 +7,7 @@
 
 mod checks;
 mod connections;
+mod next;
 mod requests;
 mod servers;
 
@@ -89,6 +90,7 @@ struct World {
     lag: Millis,
     /// The replication offset that the replica has reached. The offset of the master is `steps`.
     received: u64,
+    next: next::Messages,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,6 +131,7 @@ impl World {
             deadlocks: 0,
             lag: Millis::ZERO,
             received: 0,
+            next: next::Messages::default(),
         };
         world.new_clients();
         world.master.start(world.now);
@@ -257,6 +260,7 @@ impl World {
 
     /// Compares the engine's replies to waiting connections with the expected replies.
     fn compare(&mut self, effects: &[Seen]) {
+        self.next.check_effects(&self.naive.waiters, effects);
         let mut granted: Vec<(ClientId, Reply)> = effects
             .iter()
             .filter_map(|(_, effect)| match effect {
@@ -292,6 +296,9 @@ impl World {
         all.extend(all_of(|| self.master.grant_next(now)));
         self.after_work(&all);
         all_of(|| self.master.reclaim(now, max as u32));
+        if self.naive.quarantine.is_none() {
+            self.next.check_all_told(&self.naive.waiters);
+        }
         self.master.turn(now);
         self.replica.turn(now);
         for (key, id) in &self.master.keys {

@@ -1,6 +1,6 @@
 //! The requests of the clients.
 
-use super::{KEYS, OWNERS, State, World};
+use super::{KEYS, OWNERS, State, World, next};
 use crate::support::request::{Mix, Name, Request, Target};
 use crate::support::server::Seen;
 use redis_lock_core::{Effect, EndReason, Refusal, Reply};
@@ -32,6 +32,7 @@ impl World {
         let known = self.targets();
         let client = self.clients[index];
         let mut request = Request::draw(&mut self.random, &self.mix, self.now, client.id, &known);
+        request.notify = Some(next::channel(&request.full_keys(), &request.owner));
         if client.state == State::Waits {
             // A script can release a lock while all connections wait.
             if !request.is_release() {
@@ -87,6 +88,7 @@ impl World {
         if reply.comes_later() {
             self.clients[index].state = State::Waits;
         }
+        self.next.on_request(&self.naive.waiters, request, &reply);
         self.compare(&effects);
         (reply, effects)
     }

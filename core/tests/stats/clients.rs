@@ -105,7 +105,8 @@ impl World {
     /// Sends a request for the keys of a client. Returns the reply, and the effects for other clients.
     fn send(&mut self, who: usize, action: Action) -> (Reply, Vec<Seen>) {
         let has_notify = matches!(action, Action::Acquire { wait: Wait::Queue { .. }, .. });
-        let request = Request { action, has_notify, ..self.clients[who].request.clone() };
+        let notify = has_notify.then(|| b"news"[..].into());
+        let request = Request { action, notify, ..self.clients[who].request.clone() };
         self.server.send(self.now(), &request)
     }
 

@@ -22,7 +22,7 @@ pub struct Request {
     pub db: u32,
     pub keys: Vec<Name>,
     pub owner: Name,
-    pub has_notify: bool,
+    pub notify: Option<Name>,
     pub action: Action,
 }
 
@@ -65,7 +65,7 @@ impl Request {
     /// Returns a request in database 0, without a connection.
     pub fn new(keys: &[impl AsRef<[u8]>], owner: impl AsRef<[u8]>, action: Action) -> Self {
         let keys = keys.iter().map(|key| key.as_ref().into()).collect();
-        Self { client: None, db: 0, keys, owner: owner.as_ref().into(), has_notify: false, action }
+        Self { client: None, db: 0, keys, owner: owner.as_ref().into(), notify: None, action }
     }
 
     /// Returns the same request on a connection.
@@ -89,7 +89,7 @@ impl Request {
     pub fn event<'a>(&'a self, keys: &'a [KeyRef<'a>]) -> Event<'a> {
         let client = self.client;
         let owner = &*self.owner;
-        let notify = self.has_notify.then_some(&b"news"[..]);
+        let notify = self.notify.as_deref();
         match self.action {
             Action::Acquire { spec, raise, wait } => {
                 Event::Acquire(Acquire { client, keys, owner, spec, raise, wait, notify })
@@ -279,7 +279,7 @@ impl Dice<'_> {
     fn request(&mut self, target: Target, in_script: f64, action: Action) -> Request {
         let Target { db, keys, owner, .. } = target;
         let client = (!self.chance(in_script)).then_some(self.client);
-        Request { client, db, keys, owner, has_notify: false, action }
+        Request { client, db, keys, owner, notify: None, action }
     }
 
     /// Returns a known target with the probability `known`, and otherwise random keys and a random
