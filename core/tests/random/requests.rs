@@ -3,7 +3,7 @@
 use super::{KEYS, OWNERS, State, World, next};
 use crate::support::request::{Mix, Name, Request, Target};
 use crate::support::server::Seen;
-use redis_lock_core::{Effect, EndReason, Refusal, Reply};
+use redis_lock_core::{Effect, EndReason, Refusal, Reply, Wait};
 
 /// Returns a mix with all options and all mistakes of clients.
 pub fn mix() -> Mix {
@@ -32,7 +32,10 @@ impl World {
         let known = self.targets();
         let client = self.clients[index];
         let mut request = Request::draw(&mut self.random, &self.mix, self.now, client.id, &known);
-        request.notify = Some(next::channel(&request.full_keys(), &request.owner));
+        // With that channel, BLOCK begins no wait.
+        if !matches!(request.wait(), Wait::Block(..)) || self.random.u32(..5) == 0 {
+            request.notify = Some(next::channel(&request.full_keys(), &request.owner));
+        }
         if client.state == State::Waits {
             // A script can release a lock while all connections wait.
             if !request.is_release() {

@@ -2,7 +2,7 @@
 
 use super::Naive;
 use crate::support::request::{Action, Request};
-use redis_lock_core::{Mode, Refusal, Reply, Token, Tokens};
+use redis_lock_core::{Mode, Refusal, Reply, Token, Tokens, Wait};
 
 impl Naive {
     /// Returns the expected reply. `deadlock` is the engine's refusal if it has found a deadlock.
@@ -21,6 +21,8 @@ impl Naive {
         let owner = &request.owner;
         match request.action {
             Action::Acquire { spec, raise, wait } => {
+                let is_next = request.notify.as_ref().is_some_and(|it| it.ends_with(b"+next"));
+                self.only_continues = is_next && matches!(wait, Wait::Block(..));
                 let is_exclusive = spec.options.mode == Mode::EXCLUSIVE;
                 let raise = raise.filter(|token| is_exclusive && self.ahead_ms(*token) <= 10_000);
                 self.acquire(&keys, owner, spec, raise, wait, deadlock)
