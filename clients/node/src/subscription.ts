@@ -1,7 +1,7 @@
 import slotOf from 'cluster-key-slot';
 import type { Connection } from './connection';
 import { textOf } from './errors';
-import type { Listeners } from './listeners';
+import { type Listeners, NEXT } from './listeners';
 import { uniqueName } from './owner';
 import { inBackground, now, Silence, Timer } from './time';
 
@@ -24,7 +24,7 @@ const isForbidden = (error: unknown): boolean => /^(NOPERM|ERR unknown command) 
 /** The one subscription on which a master reports grants and losses. */
 export class Subscription {
   connection?: Connection;
-  private readonly channel = uniqueName('grants');
+  private readonly channel = uniqueName('grants') + NEXT;
   /** Whether the server has confirmed the channel of a slot. The plain channel has no slot. */
   private readonly confirmed = new Map<number | undefined, boolean>();
   private readonly retry = new Timer(() => this.listeners.at(this.address).length > 0 && this.listen());
@@ -74,7 +74,7 @@ export class Subscription {
     if (this.confirmed.size > SPARE_CHANNELS + 2 * listeners.all.size) return connection.close();
     this.confirmed.set(slot, false);
     const isShard = slot !== undefined;
-    connection.use((transport) => transport.subscribe(this.channelOf(slot), isShard, listeners.wake)).then(
+    connection.use((transport) => transport.subscribe(this.channelOf(slot), isShard, listeners.onMessage)).then(
       () => {
         if (this.connection !== connection) return;
         this.confirmed.set(slot, true);
