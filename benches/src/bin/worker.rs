@@ -1,0 +1,114 @@
+//! The worker for Rust: see benches/packages/worker. The peer is the crate rslock, which tries after
+//! a random pause of up to 200 ms.
+
+#![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
+
+use clap::{Parser, ValueEnum};
+use redis_lock_bench::{Connection, Result};
+use redis_lock_client::Client;
+use rslock::LockManager;
+use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
+use tokio::task::{JoinSet, spawn_blocking};
+
+const TTL: Duration = Duration::from_secs(30);
+
+/// Runs callers that take turns with one lock.
+#[derive(Clone, Parser)]
+struct Arguments {
+    side: Side,
+    port: u16,
+    key: String,
+    callers: u32,
+    /// The seconds for which a caller holds the lock
+    work: f64,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Side {
+    Ours,
+    Peer,
+    /// LOCK.ACQUIRE with BLOCK, on a connection and a thread for each caller
+    Block,
+}
+
+/// The times at which a caller asked, began and ended.
+type Turn = [f64; 3];
+
+fn main() -> Result<()> {
+    let arguments = Arguments::parse();
+    let runtime = tokio::runtime::Runtime::new()?;
+    let _context = runtime.enter();
+    let address = format!("redis://127.0.0.1:{}/", arguments.port);
+    let ours = Client::open(address.as_str())?;
+    let peer = LockManager::new(vec![address]);
+    for line in std::io::stdin().lines() {
+        let end = now() + line?.parse::<f64>()?;
+        let mut callers = JoinSet::new();
+        for caller in 0..arguments.callers {
+            let arguments = arguments.clone();
+            match arguments.side {
+                Side::Ours => callers.spawn(with_package(ours.clone(), arguments, end)),
+                Side::Peer => callers.spawn(with_peer(peer.clone(), arguments, end)),
+                Side::Block => callers.spawn_blocking(move || with_block(caller, &arguments, end)),
+            };
+        }
+        let groups = runtime.block_on(callers.join_all());
+        println!("{:?}", groups.into_iter().collect::<Result<Vec<_>>>()?.concat());
+    }
+    Ok(())
+}
+
+async fn with_package(client: Client, arguments: Arguments, end: f64) -> Result<Vec<Turn>> {
+    let mut turns = Vec::new();
+    while let Some(asked) = now_before(end) {
+        let guard = client.lock(&arguments.key).ttl(TTL).acquire().await?;
+        turns.push(work(asked, arguments.work).await?);
+        guard.release().await?;
+    }
+    Ok(turns)
+}
+
+async fn with_peer(manager: LockManager, arguments: Arguments, end: f64) -> Result<Vec<Turn>> {
+    let mut turns = Vec::new();
+    while let Some(asked) = now_before(end) {
+        let guard = manager.acquire(arguments.key.as_bytes(), TTL).await?;
+        turns.push(work(asked, arguments.work).await?);
+        guard.release().await;
+    }
+    Ok(turns)
+}
+
+fn with_block(caller: u32, arguments: &Arguments, end: f64) -> Result<Vec<Turn>> {
+    let mut connection = Connection::open(arguments.port)?;
+    let key = &arguments.key;
+    let owner = format!("{}:{caller}", std::process::id());
+    let ttl = TTL.as_millis().to_string();
+    let mut turns = Vec::new();
+    while let Some(asked) = now_before(end) {
+        let token = connection.call(&["LOCK.ACQUIRE", key, &owner, &ttl, "BLOCK", "60000"])?;
+        let began = now();
+        std::thread::sleep(Duration::from_secs_f64(arguments.work));
+        turns.push([asked, began, now()]);
+        connection.call(&["LOCK.RELEASE", key, &owner, "TOKEN", &token])?;
+    }
+    Ok(turns)
+}
+
+async fn work(asked: f64, seconds: f64) -> Result<Turn> {
+    let began = now();
+    if seconds > 0.0 {
+        // Unlike a timer of tokio, a thread's sleep is exact.
+        spawn_blocking(move || std::thread::sleep(Duration::from_secs_f64(seconds))).await?;
+    }
+    Ok([asked, began, now()])
+}
+
+fn now_before(end: f64) -> Option<f64> {
+    Some(now()).filter(|time| *time < end)
+}
+
+fn now() -> f64 {
+    let time = clock_gettime(ClockId::Monotonic);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
