@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { host, type Target } from './clients';
-import { LONG, Program, type Scene, type Server, suite } from './scene';
+import { eventually, LONG, Program, type Scene, type Server, suite } from './scene';
 
 /** Runs the code in a process that holds a lock, and checks how the process ends, and that the lock is then free. */
 async function ends(scene: Scene, code: string, status: unknown, server?: Server, target?: Target): Promise<void> {
@@ -17,6 +17,19 @@ async function ends(scene: Scene, code: string, status: unknown, server?: Server
 suite('the end of the process', {
   'the end of the program': (scene) => ends(scene, 'close()', 0),
   'a client that does not keep the process alive': (scene) => ends(scene, '(client.stream ?? client).unref()', 0),
+
+  async 'a connection for blocked requests does not keep the process alive'(scene) {
+    const server = await scene.server();
+    await server.take('k');
+    const program = scene.withLocks({ port: server.port }, `
+      let hasBlocked = false;
+      process.stdin.resume().on('end', () => (hasBlocked = true));
+      while (!hasBlocked) await locks.acquire('k', { wait: 300 }).catch(() => {});
+      (client.stream ?? client).unref();`);
+    await eventually('a block', async () => /blocked_clients:1/.test(await server.redis.info('clients')));
+    program.child.stdin.end();
+    assert.equal(await program.ended, 0, program.output);
+  },
 
   async 'TLS, a password and a database'(scene) {
     const folder = scene.folder();
