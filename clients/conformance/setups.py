@@ -75,14 +75,18 @@ class Distant(Single):
 
     def build(self) -> None:
         super().build()
-        tls = TlsProxy(self.server.port, self.folder)
-        self.cleanup.callback(tls.kill)
-        self.network = Proxy(tls.port)
+        self.tls = TlsProxy(self.server.port, self.folder)
+        self.cleanup.callback(self.tls.kill)
+        self.network = Proxy(self.tls.port)
         self.cleanup.callback(self.network.kill)
         self.network.round_trip_s = self.round_trip_s
         self.open_slowly(2)
-        self.announce(self.network.port)
+        self.ports = [self.network.port]
         self.arguments = {"setup": "single", "tls": self.folder / "ca.crt", "connect_timeout": CONNECT_TIMEOUT_MS}
+
+    def announce(self, port: int) -> None:
+        """The workers keep their address. A proxy behind the end of TLS can read their commands."""
+        self.tls.target = port
 
     def open_slowly(self, opening_s: float) -> None:
         self.network.opening_s = opening_s

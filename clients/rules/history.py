@@ -5,7 +5,9 @@ from dataclasses import dataclass, field
 
 KEY = "seat:42"
 BROKEN = "broken"  # stands for the reply of a command whose connection has ended
+NEXT = "+next"  # ends the message that a waiter has become first, and the channel that asks for it
 ERRORS = {
+    "ERR": "syntax error",
     "LOADING": "the dataset is not in memory yet",
     "MISCONF": "the server cannot save",
     "NOPERM": "this user may not run the command",
@@ -65,6 +67,11 @@ class Command:
         return int(self.words[3])
 
     @property
+    def block(self) -> int:
+        """The time for which the server may keep the request waiting."""
+        return int(self.option("BLOCK") or 0)
+
+    @property
     def is_refused(self) -> bool:
         return self.reply.isupper()
 
@@ -109,6 +116,16 @@ class History:
 
     def sent(self, *verbs: str) -> list[Command]:
         return [command for command in self.commands if command.verb in verbs]
+
+    @property
+    def blocks(self) -> list[Command]:
+        return [command for command in self.commands if command.option("BLOCK")]
+
+    def request_before(self, command: Command) -> Command:
+        return [each for each in self.sent("ACQUIRE") if each.sent < command.sent][-1]
+
+    def next_request(self, command: Command) -> Event:
+        return min((each.sent for each in self.sent("ACQUIRE") if each.sent > command.sent), default=NEVER)
 
     @property
     def wait_end(self) -> Event:

@@ -5,7 +5,7 @@ import math
 import re
 from collections.abc import Callable
 
-from history import BROKEN, ERRORS, KEY, NEVER, Command, Event, History, valid_until
+from history import BROKEN, ERRORS, KEY, NEVER, NEXT, Command, Event, History, valid_until
 
 ROUNDING = 3
 SOON = 350  # includes the 250 ms that a package may pause before it replaces a connection
@@ -41,7 +41,7 @@ def names(text: str, error: str) -> bool:
 
 
 def is_prompt(command: Command) -> bool:
-    return command.answered.time - command.sent.time < 50
+    return command.answered.time - command.sent.time < command.block + 50
 
 
 # The wait
@@ -65,6 +65,8 @@ def a_prompt_grant_is_used(history: History) -> None:
     requests = history.sent("ACQUIRE")
     for index, request in enumerate(requests):
         is_alone = all(earlier.answered < request.sent and not earlier.has_no_reply for earlier in requests[:index])
+        if request.block and history.next_request(request) < request.answered:
+            continue  # After a message, a package may prefer an ordinary request.
         is_awaited = request.answered < history.wait_end and request.answered.time < history.terms.wait
         if request.says_yes and is_prompt(request) and is_alone and is_awaited and not history.has("jump"):
             assert history.first("granted").time == request.answered.time, request.sent
@@ -72,9 +74,8 @@ def a_prompt_grant_is_used(history: History) -> None:
 
 @rule
 def a_waiter_asks_once_a_second(history: History) -> None:
-    requests = history.sent("ACQUIRE")
-    for request in requests:
-        following = min((each.sent for each in requests if each.sent > request.sent), default=NEVER)
+    for request in history.sent("ACQUIRE"):
+        following = history.next_request(request)
         limit = min(after(history, request.answered.time, SECOND), after(history, request.sent.time, 2 * PATIENCE))
         assert min(following, history.wait_end).time <= limit or request.sent.time >= history.terms.wait, request.sent
 
@@ -84,7 +85,8 @@ def only_a_lasting_error_ends_a_wait_early(history: History) -> None:
     failed = history.first("failed")
     if failed == history.wait_end and failed.time < history.terms.wait:
         # A package may give up after grants that came too late.
-        assert any(each.reply in ("NOPERM", "MISCONF") or each.says_yes for each in history.sent("ACQUIRE"))
+        requests = history.sent("ACQUIRE")
+        assert any(each.says_yes or (each.reply in ("NOPERM", "MISCONF") and not each.block) for each in requests)
 
 
 @rule
@@ -122,6 +124,84 @@ def a_request_without_a_reply_is_cancelled(history: History) -> None:
     for release in history.sent("RELEASE"):
         if any(each.has_no_reply or each.answered > release.sent for each in history.sent("ACQUIRE")):
             assert release.option("CANCEL"), release.sent
+
+
+# The next waiter. The rules of the wait and of the hold apply to a blocked request too.
+
+
+@rule
+def a_waiter_asks_to_hear_that_it_is_next(history: History) -> None:
+    for request in history.sent("ACQUIRE"):
+        if request.option("QUEUE") and request.option("NOTIFY"):
+            assert request.option("NOTIFY").endswith(NEXT), request.sent
+
+
+@rule
+def a_waiter_blocks_once_for_each_message(history: History) -> None:
+    for count, block in enumerate(history.blocks, start=1):
+        assert count <= sum(message < block.sent for message in history.all("next")), block.sent
+
+
+@rule
+def only_a_healthy_wait_without_at_most_blocks(history: History) -> None:
+    for block in history.blocks:
+        previous = history.request_before(block)
+        assert history.terms.at_most == math.inf, block.sent
+        assert block.sent < history.wait_end, block.sent
+        assert previous.reply not in ERRORS or previous.answered > block.sent, block.sent
+
+
+@rule
+def a_block_is_short(history: History) -> None:
+    for block in history.blocks:
+        assert 0 < block.block <= min(500, block.length / 3), block.sent
+        assert block.sent.time + block.block <= after(history, 0, history.terms.wait) + ROUNDING, block.sent
+
+
+@rule
+def a_block_repeats_the_request(history: History) -> None:
+    for block in history.blocks:
+        previous = history.request_before(block)
+        assert block.words[:4] == previous.words[:4], block.sent
+        assert block.option("COOLDOWN") == previous.option("COOLDOWN"), block.sent
+        assert block.option("NOTIFY"), block.sent
+        assert not block.option("QUEUE"), block.sent
+
+
+@rule
+def a_block_has_a_connection_of_its_own(history: History) -> None:
+    for block, other in itertools.product(history.blocks, history.commands):
+        if other.connection == block.connection:
+            assert other.block, other.sent
+            assert not block.sent < other.sent < block.answered, other.sent
+
+
+@rule
+def a_request_follows_a_silent_block(history: History) -> None:
+    for block in history.blocks:
+        end = block.sent.time + block.block
+        if block.answered.time >= end + 1000 and end + SECOND < history.terms.wait and not history.has("jump"):
+            assert min(history.next_request(block), history.wait_end).time <= end + SECOND, block.sent
+
+
+@rule
+def a_block_does_not_cost_the_position(history: History) -> None:
+    for block in history.blocks:
+        previous = history.request_before(block)
+        is_healthy = all(each.reply == "nil" and is_prompt(each) for each in (previous, block))
+        if is_healthy and previous.option("QUEUE") and not history.has("jump"):
+            expiry = previous.sent.time + int(previous.option("QUEUE"))
+            following = min(history.next_request(block), history.wait_end)
+            assert min(following.time, history.terms.wait) <= expiry, block.sent
+
+
+@rule
+def a_cancellation_does_not_await_a_block(history: History) -> None:
+    end = history.wait_end
+    unanswered = [each for each in history.commands if each.sent < end < each.answered]
+    if end.kind in ("cancel", "close") and unanswered and all(each.block for each in unanswered):
+        release = min((each.sent for each in history.sent("RELEASE")), default=NEVER)
+        assert release.time <= after(history, end.time, SOON), end
 
 
 # The hold
@@ -263,7 +343,7 @@ def a_wait_that_meets_only_errors_is_logged_once(history: History) -> None:
     assert len(warnings) == len({re.sub(r"\d+", "", text) for text in warnings})
     since = math.inf
     for request in history.sent("ACQUIRE"):
-        since = min(since, request.answered.time) if request.is_refused else math.inf
+        since = min(since, request.answered.time) if request.is_refused and not request.block else math.inf
         if request.sent.time > since + 5000 + SECOND and request.sent < history.wait_end:
             assert warnings, request.sent
 

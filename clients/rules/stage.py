@@ -4,7 +4,7 @@ import math
 import subprocess
 from dataclasses import asdict, dataclass
 
-from history import BROKEN, ERRORS, NEVER, Command, History, Terms
+from history import BROKEN, ERRORS, NEVER, NEXT, Command, History, Terms
 
 MAX_ORDERS = 20_000  # for one request
 TOKEN = "7"
@@ -21,11 +21,18 @@ class Server:
     def reply_to(self, command: Command) -> str:
         if self.fault == "QUARANTINE" and command.verb == "ACQUIRE":
             return "nil" if command.option("QUEUE") else self.fault
-        if self.fault not in ("", "gone", "QUARANTINE"):
+        if self.fault == "ERR" and command.block:  # A module before 0.4.0 refuses BLOCK with NOTIFY.
+            return self.fault
+        if self.fault not in ("", "gone", "QUARANTINE", "ERR"):
             return self.fault
         if command.verb == "ACQUIRE":
             return "nil" if self.is_taken else TOKEN
         return "0" if self.fault == "gone" else "1"
+
+    def due(self, command: Command) -> float:
+        """Returns the time of the reply."""
+        block = command.block if self.reply_to(command) == "nil" else 0
+        return command.sent.time + block + self.delay
 
 
 HEALTHY = Server()
@@ -78,17 +85,17 @@ class Stage:
     def serve(self, server: Server, duration: float) -> None:
         end = self.time + duration
         while self.time < end:
-            due = self._unanswered[0].sent.time + server.delay if self._unanswered else math.inf
+            due = min(map(server.due, self._unanswered), default=math.inf)
             if due <= self.time:
                 self.reply(server)
             else:
                 self.tell("advance", f"{min(due, end) - self.time:.0f}")
 
     def reply(self, server: Server) -> None:
-        """Answers the oldest command, if there is one."""
+        """Answers the command that is due first, if there is one."""
         if not self._unanswered:
             return
-        command = self._unanswered[0]
+        command = min(self._unanswered, key=server.due)
         reply = server.reply_to(command)
         if reply == BROKEN:
             self._drop(command.connection)
@@ -109,6 +116,15 @@ class Stage:
             if channel := command.option("NOTIFY"):
                 self.tell("notify", f"{channel} {command.words[2]}")
                 return
+
+    def notify_next(self) -> None:
+        """Says that the waiter has become first. Only a request with QUEUE can cause that, but the news can be late."""
+        request = self.history.sent("ACQUIRE")[-1]
+        channel = request.option("NOTIFY")
+        if request.option("QUEUE") and channel.endswith(NEXT):
+            message = f"{channel} {request.words[2]}{NEXT}"
+            self.history.add(self.time, "next", message)
+            self._exchange(f"notify {message}")
 
     def tell(self, order: str, text: str = "") -> None:
         if order != "advance":
