@@ -9,6 +9,23 @@ import { connect, host, ignore } from './clients';
 import { aborted, eventually, LONG, suite, times } from './scene';
 
 suite('connections', {
+  async 'a refused connection for blocked requests is not tried again at every turn'(scene) {
+    const { server, redis, locks } = await scene.simple();
+    await locks.using('k', () => eventually('a subscription', async () => (await redis.pubsub('CHANNELS')).length));
+    await redis.config('SET', 'maxclients', 1);
+    const refusals = async () => Number(/rejected_connections:(\d+)/.exec(await redis.info('stats'))?.[1]);
+    const began = performance.now();
+    for (let turn = 0; turn < 20; turn++) {
+      await server.take('k');
+      const work = locks.using('k', ignore);
+      await server.waiters('k', 1);
+      await eventually('a refusal', refusals);
+      await server.free('k');
+      await work;
+    }
+    assert.ok((await refusals()) <= 1 + (performance.now() - began) / 5000);
+  },
+
   async 'a cluster with keyPrefix, and a slot that is on its way'(scene) {
     const start = () => scene.server('cluster-enabled yes', 'cluster-port {port2}');
     const [low, high] = [await start(), await start()];
