@@ -7,11 +7,7 @@ use std::process::Command as Program;
 
 /// Tells callgrind to leave out the server's cron. The cron runs at fixed intervals, so it would
 /// add more instructions on a busy machine.
-pub const WITHOUT_CRON: &[&str] = &["--toggle-collect=serverCron", "--collect-atstart=yes"];
-
-/// Tells callgrind to count only while a command of a module runs. With replicas, the number of turns
-/// of the event loop varies.
-pub const ONLY_COMMANDS: &[&str] = &["--toggle-collect=*ModuleCommandDispatcher"];
+const WITHOUT_CRON: [&str; 2] = ["--toggle-collect=serverCron", "--collect-atstart=yes"];
 
 /// Counts the instructions of a server that runs under callgrind.
 pub struct Counter {
@@ -22,15 +18,15 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Starts a server under callgrind. `scope` tells callgrind what to count, and `folder` gets its output.
-    pub fn start(config: Config, scope: &[&str], folder: &Path) -> Result<(Self, Server)> {
+    /// Starts a server under callgrind. `folder` gets its output.
+    pub fn start(config: Config, folder: &Path) -> Result<(Self, Server)> {
         std::fs::create_dir_all(folder)?;
         let counts = folder.canonicalize()?.join("counts");
         let output = format!("--callgrind-out-file={}", counts.display());
         let valgrind = ["valgrind", "-q", "--tool=callgrind", "--trace-children=yes", &output];
         // The cron is not counted, so it must not take over the rehashing from the commands.
         let config = config.with(&["hz 1", "activerehashing no"]);
-        let server = config.under(&[&valgrind[..], scope].concat()).start();
+        let server = config.under(&[&valgrind[..], &WITHOUT_CRON].concat()).start();
         Ok((Self { pid: server.pid(), counts, dumps: 0 }, server))
     }
 

@@ -4,7 +4,7 @@
 use crate::{Connection, OWNER};
 
 /// The channel of `NOTIFY`, as a package names it. A process has one channel for all its locks.
-pub const CHANNEL: &str = "web-3:4711:grants:7c1e09ab52d4f6a8";
+pub const CHANNEL: &str = "web-3:4711:grants:7c1e09ab52d4f6a8+next";
 
 /// The words that follow the owner or the ttl in the requests for a lock.
 #[derive(Clone, Copy, PartialEq)]

@@ -6,9 +6,8 @@ use crate::etcd::{self, Etcd};
 use crate::pauses::Grants;
 use crate::site::{self, Site};
 use crate::{Arguments, percentile};
-use redis_lock_bench::{Result, wait, with_replicas};
+use redis_lock_bench::{Result, wait};
 use redis_lock_testkit::{Config, Stream};
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -25,23 +24,17 @@ pub type Event = fn(&mut Site) -> Result<()>;
 const CRASH: &str = "`kill -9` of the master";
 
 /// The name of each event, its function for redis-lock, and its function for etcd.
-const EVENTS: [(&str, Event, Option<etcd::Event>); 16] = [
+const EVENTS: [(&str, Event, Option<etcd::Event>); 10] = [
     (CRASH, crash, Some(Etcd::crash)),
     ("`kill -9` of the master, started again at once", |site| revive(site, 0), Some(Etcd::revive)),
-    ("the same, without its files", revive_empty, None),
+    ("`kill -9` of the master, started again without its files", revive_empty, None),
     ("clean restart of the master", |site| restart(site, 0), Some(Etcd::restart)),
     ("clean restart of a replica", |site| restart_replica(site, 1), None),
-    ("clean restart of a replica while the other is down", restart_one_down, None),
     ("clean restart of all three", restart_all, None),
     ("rolling restart, with a plain failover", roll, Some(Etcd::roll)),
-    ("rolling restart, in which the master just stops", roll_without_failover, None),
-    ("`kill -9` of each server in turn", crash_after_crashes, None),
     ("plain failover: `SENTINEL FAILOVER`", plain_failover, None),
     ("false alarm: the master freezes until a promotion", false_alarm, None),
-    ("backup: a snapshot from the master", |site| back_up(site, &[0]), None),
-    ("backup: three snapshots", |site| back_up(site, &[0; 3]), None),
-    ("backup: a tool follows the master for 3 s", follow, None),
-    ("backups from both replicas, then a plain failover", backups_then_failover, None),
+    ("backup: a snapshot from the master", back_up, None),
 ];
 
 /// The result of one measurement.
@@ -63,9 +56,9 @@ impl From<Duration> for Outcome {
 pub type Row<'a> = (String, Box<dyn Fn() -> Result<Outcome> + Sync + 'a>);
 
 pub fn print(arguments: &Arguments, etcd: Option<&str>) -> Result<()> {
-    let Arguments { server, module, released, .. } = arguments;
+    let Arguments { server, module, .. } = arguments;
     let config = &site::config(server, module, &SETTINGS)?;
-    let mut rows: Vec<Row<'_>> = vec![("first start".into(), Box::new(|| first_start(config)))];
+    let mut rows: Vec<Row<'_>> = Vec::new();
     for (name, event, of_etcd) in EVENTS {
         let with_delay = |ms| Box::new(move || measure(watched(config, server, ms), TTL_MS, event));
         if name == CRASH {
@@ -79,14 +72,6 @@ pub fn print(arguments: &Arguments, etcd: Option<&str>) -> Result<()> {
             let run = move || Etcd::start(&arguments.etcd, "")?.pause_of(event).map(Outcome::from);
             rows.push((format!("*etcd {version}: {name}*"), Box::new(run)));
         }
-    }
-    if Path::new(released).exists() {
-        let config = site::config(server, released, &SETTINGS)?;
-        let run = move || {
-            let site = watched(&config, server, ONLY_LOCKS_DOWN_AFTER_MS);
-            measure(site, TTL_MS, |site| upgrade(site, Path::new(module)))
-        };
-        rows.push(("upgrade from version 0.2.0, with paused writes".into(), Box::new(run)));
     }
     print_rows(rows, arguments, arguments.jobs)
 }
@@ -134,19 +119,6 @@ fn run_all(rows: &[Row<'_>], repeats: u32, jobs: u32) -> Result<Vec<(usize, Outc
         let results = jobs.into_iter().map(|job| job.join().map_err(|_| "a job has panicked")?);
         Ok(results.collect::<Result<Vec<_>>>()?.concat())
     })
-}
-
-fn first_start(config: &Config) -> Result<Outcome> {
-    let grants = Grants::default();
-    // The servers must outlast the measurement.
-    let mut group = None;
-    let pause = grants.pause_of(|| {
-        let master = config.start();
-        grants.probe(master.port());
-        group = Some(with_replicas(master, config, 2));
-        Ok(())
-    });
-    pause.map(Outcome::from)
 }
 
 /// Starts the servers and their sentinels.
@@ -223,11 +195,6 @@ fn restart_replica(site: &mut Site, replica: usize) -> Result<()> {
     site.await_no_notes(replica)
 }
 
-fn restart_one_down(site: &mut Site) -> Result<()> {
-    site.server(2).kill();
-    restart_replica(site, 1)
-}
-
 fn restart_all(site: &mut Site) -> Result<()> {
     (0..3).try_for_each(|server| site.stop(server))?;
     (0..3).try_for_each(|server| site.start_again(server))?;
@@ -239,39 +206,6 @@ fn roll(site: &mut Site) -> Result<()> {
     plain_failover(site)?;
     restart(site, 0)?;
     demote(site)
-}
-
-fn upgrade(site: &mut Site, module: &Path) -> Result<()> {
-    let replace_module = |site: &mut Site, server| {
-        site.stop(server)?;
-        site.server(server).install(module);
-        site.start_again(server)
-    };
-    for replica in 1..3 {
-        replace_module(site, replica)?;
-        site.await_link(replica, 0)?;
-        site.await_no_notes(replica)?;
-    }
-    (1..3).try_for_each(|replica| site.await_no_gap(replica))?;
-    paused_failover(site)?;
-    replace_module(site, 0)?;
-    demote(site)
-}
-
-fn roll_without_failover(site: &mut Site) -> Result<()> {
-    (1..3).try_for_each(|replica| restart_replica(site, replica))?;
-    await_sentinel(site)?;
-    site.stop(0)?;
-    await_successor(site)
-}
-
-fn crash_after_crashes(site: &mut Site) -> Result<()> {
-    for replica in 1..3 {
-        revive(site, replica)?;
-        site.await_no_gap(replica)?;
-    }
-    await_sentinel(site)?;
-    crash(site)
 }
 
 /// Waits until the sentinels have connected to both replicas, so that they can promote one.
@@ -290,20 +224,6 @@ pub fn plain_failover(site: &mut Site) -> Result<()> {
     await_successor(site)
 }
 
-/// Replaces a master of version 0.2.0, which blocks busy keys unless its writes are paused.
-fn paused_failover(site: &mut Site) -> Result<()> {
-    await_sentinel(site)?;
-    site.call(0, "CLIENT PAUSE 5000 WRITE")?;
-    site.order_failover();
-    wait("Sentinel names a new master", || site.master().is_ok_and(|master| master != 0))?;
-    std::thread::sleep(Duration::from_secs(1));
-    site.call(0, &format!("REPLICAOF 127.0.0.1 {}", site.group.port(site.master()?)))?;
-    for command in ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub", "CLIENT UNPAUSE"] {
-        site.call(0, command)?;
-    }
-    await_successor(site)
-}
-
 fn false_alarm(site: &mut Site) -> Result<()> {
     site.server(0).signal("STOP");
     wait("a promotion", || (1..3).any(|it| site.shows(it, "replication", "role:master")))?;
@@ -311,21 +231,9 @@ fn false_alarm(site: &mut Site) -> Result<()> {
     await_successor(site)
 }
 
-/// Fetches a snapshot from each of these servers, as a backup tool does.
-fn back_up(site: &Site, servers: &[usize]) -> Result<()> {
-    for &server in servers {
-        drop(Stream::of(site.group.port(server)));
-    }
+/// Fetches a snapshot from the master, as a backup tool does.
+#[allow(clippy::unnecessary_wraps, reason = "it is an `Event`")]
+fn back_up(site: &mut Site) -> Result<()> {
+    drop(Stream::of(site.group.port(0)));
     Ok(())
-}
-
-fn follow(site: &mut Site) -> Result<()> {
-    let _tool = Stream::of(site.group.port(0));
-    std::thread::sleep(Duration::from_secs(3));
-    Ok(())
-}
-
-fn backups_then_failover(site: &mut Site) -> Result<()> {
-    back_up(site, &[1, 2])?;
-    plain_failover(site)
 }

@@ -28,7 +28,7 @@ struct Arguments {
     #[arg(long, default_value = "target/conda/etcd/bin/etcd")]
     etcd: String,
     /// speed: the numbers of clients
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 16])]
     clients: Vec<usize>,
     /// speed: the number of rounds. The results are medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
@@ -45,10 +45,6 @@ struct Arguments {
     /// events: how many happen at the same time. Their servers are almost idle.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: u32,
-    /// events: the module before an upgrade, 0.2.0 or later, from scripts/released. Without it, that
-    /// row is left out.
-    #[arg(long, default_value = "target/released/89e814e/libredis_lock.so")]
-    released: String,
     /// notes: the number of held locks
     #[arg(long, default_value_t = 1_000_000)]
     locks: u64,

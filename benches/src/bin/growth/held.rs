@@ -15,10 +15,10 @@ pub struct Kind {
     release: Command,
 }
 
-pub fn kinds() -> [Kind; 3] {
-    let locks = |name, form: Form| Kind {
-        name,
-        acquire: Command::new(&form.acquire(TTL_MS), ":"),
+pub fn kinds() -> [Kind; 2] {
+    let locks = Kind {
+        name: "locks",
+        acquire: Command::new(&Form::Packages.acquire(TTL_MS), ":"),
         // The release names no token, because the benchmark does not store millions of tokens.
         release: Command::new(&Form::Plain.release(), ":1"),
     };
@@ -27,7 +27,7 @@ pub fn kinds() -> [Kind; 3] {
         acquire: Command::new(&set_nx(TTL_MS), "+OK"),
         release: Command::new("DEL lock:#", ":1"),
     };
-    [locks("locks", Form::Plain), locks("locks of the packages", Form::Packages), strings]
+    [locks, strings]
 }
 
 pub fn measure(arguments: &Arguments, kind: &Kind, count: u64) -> Result<Figures> {
@@ -37,9 +37,6 @@ pub fn measure(arguments: &Arguments, kind: &Kind, count: u64) -> Result<Figures
     let server = arguments.start(&[])?;
     let fill = || server.connect()?.run(&acquire, 0..count);
     tasks::fill(&mut figures, &server, count, fill)?;
-    figures.pause("INFO", time(&server, &["INFO", "everything"])?);
-    figures.pause("LOCK.LIST", time(&server, &["LOCK.LIST", "0"])?);
-    figures.pause("LOCK.STATS", time(&server, &["LOCK.STATS"])?);
     tasks::persist(&mut figures, &server)?;
 
     let replica = arguments.start(&[])?;
@@ -54,9 +51,8 @@ pub fn measure(arguments: &Arguments, kind: &Kind, count: u64) -> Result<Figures
         until(&server, "modules", "redislock_locks", "0")?;
         until(&server, "memory", "lazyfree_pending_objects", "0")
     })?;
-    figures.cost("FLUSHALL ASYNC", flush);
+    figures.pause("FLUSHALL ASYNC", flush.pause);
     fill()?;
-    tasks::demote(&mut figures, &server)?;
     figures.pause("FLUSHALL SYNC", time(&server, &["FLUSHALL", "SYNC"])?);
     Ok(figures)
 }

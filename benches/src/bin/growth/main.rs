@@ -1,9 +1,8 @@
-//! Measures what ten times more locks, waiters and queue positions cost.
+//! Measures what many locks, waiters and queue positions cost.
 
 #![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
 
 mod held;
-mod masters;
 mod positions;
 mod probe;
 mod table;
@@ -22,16 +21,16 @@ struct Arguments {
     #[arg(long, default_value = "target/release/libredis_lock.so")]
     module: String,
     /// The tables to print
-    #[arg(long, value_delimiter = ',', default_value = "held,waiters,positions,masters")]
+    #[arg(long, value_delimiter = ',', default_value = "held,waiters,positions")]
     tables: Vec<Topic>,
     /// The numbers of held locks
-    #[arg(long, value_delimiter = ',', default_value = "100000,1000000,10000000")]
+    #[arg(long, value_delimiter = ',', default_value = "1000000")]
     locks: Vec<u64>,
     /// The numbers of connections that wait with BLOCK
-    #[arg(long, value_delimiter = ',', default_value = "1000,10000")]
+    #[arg(long, value_delimiter = ',', default_value = "10000")]
     waiters: Vec<u64>,
     /// The numbers of owners that wait with QUEUE
-    #[arg(long, value_delimiter = ',', default_value = "100000,1000000")]
+    #[arg(long, value_delimiter = ',', default_value = "100000")]
     positions: Vec<u64>,
     /// Each figure is the median of this many rounds; more than a million locks get one round
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -45,7 +44,6 @@ enum Topic {
     Held,
     Waiters,
     Positions,
-    Masters,
 }
 
 impl Arguments {
@@ -88,11 +86,6 @@ fn print(arguments: &Arguments, topic: Topic) -> Result<()> {
                 table.add(count, rounds, || positions::measure(arguments, count))?;
             }
             "queue positions"
-        }
-        Topic::Masters => {
-            table.add("one server", rounds, || masters::alone(arguments))?;
-            table.add("three masters", rounds, || masters::cluster(arguments))?;
-            "ACQUIRE and RELEASE"
         }
     };
     table.print(title);

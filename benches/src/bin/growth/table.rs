@@ -1,7 +1,7 @@
 //! Collects figures, and prints their medians as a Markdown table.
 
 use crate::probe::Cost;
-use redis_lock_bench::Result;
+use redis_lock_bench::{Result, median};
 use std::time::Duration;
 
 /// The figures of one round, each with the name of its row.
@@ -38,9 +38,7 @@ impl Table {
         let rounds = (0..rounds).map(|_| measure()).collect::<Result<Vec<_>>>()?;
         let mut medians = Figures::default();
         for (index, (row, _)) in rounds[0].0.iter().enumerate() {
-            let mut values: Vec<f64> = rounds.iter().map(|round| round.0[index].1).collect();
-            values.sort_by(f64::total_cmp);
-            medians.add(row, values[values.len() / 2]);
+            medians.add(row, median(rounds.iter().map(|round| round.0[index].1)));
         }
         self.0.push((name.to_string(), medians));
         Ok(())

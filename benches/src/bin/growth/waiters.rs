@@ -28,7 +28,7 @@ pub fn measure(arguments: &Arguments, count: u64) -> Result<Figures> {
         waiting.iter_mut().try_for_each(|it| it.receive(&acquire).map(drop))
     })?;
     figures.add("hand-over: CPU time, µs", (cpu_us(&server)? - cpu) / count as f64);
-    figures.cost("each has a turn", turns);
+    figures.pause("each has a turn", turns.pause);
     drop(waiting);
 
     holder.call(&hold)?;

@@ -1,21 +1,20 @@
 //! Compares one lock, taken and released, with `SET NX PX` and the server's own release: `DELEX` or
 //! `DELIFEQ`.
 
-use crate::{Arguments, HELD, Setting, TTL_MS, bytes_per_lock, median, processor_time, start};
-use redis_lock_bench::callgrind::{Counter, WITHOUT_CRON};
-use redis_lock_bench::requests::{CHANNEL, Form, native_release, set_nx};
-use redis_lock_bench::{Command, Connect, Connection, PIPELINE, Result, config, parts};
+use crate::{Arguments, HELD, TTL_MS, processor_time, start};
+use redis_lock_bench::requests::{Form, native_release, set_nx};
+use redis_lock_bench::{Command, Connect, Connection, PIPELINE, Result, median, parts};
 use redis_lock_testkit::Server;
-use std::path::Path;
 
 /// The number of parts of a round. Each part measures all ways.
 const TURNS: u64 = 20;
 const KEYS_IN_TURN: u64 = 8 * PIPELINE;
-const COUNTED_KEYS: u64 = 32 * PIPELINE;
+const SINGLE_KEYS_IN_TURN: u64 = 2 * PIPELINE;
+/// With an eighth of a million keys, the server's hash tables are as full as with a million keys.
+const KEYS_IN_MEMORY: u64 = 125_000;
 
 /// A way to take and release a lock.
 struct Way {
-    name: &'static str,
     acquire: Command,
     release: Command,
 }
@@ -24,23 +23,27 @@ impl Way {
     fn run(&self, connection: &mut Connection, count: u64) -> Result<()> {
         connection.take_and_release(&self.acquire, &self.release, 0..count)
     }
+
+    fn run_singly(&self, connection: &mut Connection, count: u64) -> Result<()> {
+        connection.take_and_release_singly(&self.acquire, &self.release, 0..count)
+    }
 }
 
+/// Takes and releases a number of locks.
+type Run = fn(&Way, &mut Connection, u64) -> Result<()>;
+
 /// Returns the ways, with the native one first.
-fn ways(native_release: &str) -> [Way; 4] {
-    let way = |name, acquire: &str, reply, release: &str| Way {
-        name,
+fn ways(native_release: &str) -> [Way; 3] {
+    let way = |acquire: &str, reply, release: &str| Way {
         acquire: Command::new(acquire, reply),
         release: Command::new(release, ":1"),
     };
     let plain = Form::Plain;
     let packages = Form::Packages;
-    let notify = format!("{} NOTIFY {CHANNEL}", plain.acquire(TTL_MS));
     [
-        way("native", &set_nx(TTL_MS), "+OK", native_release),
-        way("plain", &plain.acquire(TTL_MS), ":", &plain.release()),
-        way("with NOTIFY", &notify, ":", &plain.release()),
-        way("as the packages send it", &packages.acquire(TTL_MS), ":", &packages.release()),
+        way(&set_nx(TTL_MS), "+OK", native_release),
+        way(&plain.acquire(TTL_MS), ":", &plain.release()),
+        way(&packages.acquire(TTL_MS), ":", &packages.release()),
     ]
 }
 
@@ -52,18 +55,15 @@ pub fn print(arguments: &Arguments) -> Result<()> {
     if rows.is_empty() {
         return Err("no server has DELEX or DELIFEQ, or no row matches --only".into());
     }
-    println!("\n| server | one lock | native | plain | with NOTIFY | as the packages send it |");
-    println!("|---|---|---:|---:|---:|---:|");
+    println!("\n| server | one lock | native | plain | as the packages send it |");
+    println!("|---|---|---:|---:|---:|");
     println!("{}", rows.join("\n"));
     Ok(())
 }
 
 /// Returns the table rows of one server program, or none if it has no native release.
 fn measure(program: &str, arguments: &Arguments) -> Result<Vec<String>> {
-    let start = || {
-        let mut group = start(program, &arguments.module, Setting::Default)?;
-        Result::<Server>::Ok(group.servers.remove(0))
-    };
+    let start = || start(program, &arguments.module);
     let server = start()?;
     let version = server.version().to_string();
     let Some(release) = native_release(&mut server.connect()?) else {
@@ -80,14 +80,13 @@ fn measure(program: &str, arguments: &Arguments) -> Result<Vec<String>> {
         }
         Result::<()>::Ok(())
     };
-    add("server CPU time, in a pipeline", " ns", &|| {
-        (0..arguments.rounds).map(|_| nanoseconds(&start()?, &ways)).collect()
+    add("server CPU time, no pipeline", " ns", &|| {
+        let round = |_| nanoseconds(&start()?, &ways, Way::run_singly, SINGLE_KEYS_IN_TURN);
+        (0..arguments.rounds).map(round).collect()
     })?;
-    add("instructions", "", &|| {
-        let folder = Path::new(&arguments.folder).join(version.replace(' ', "-"));
-        let config = config(program, &arguments.module)?;
-        let (counter, server) = Counter::start(config, WITHOUT_CRON, &folder)?;
-        Ok(vec![instructions(counter, &server, &ways)?])
+    add("server CPU time, in a pipeline", " ns", &|| {
+        let round = |_| nanoseconds(&start()?, &ways, Way::run, KEYS_IN_TURN);
+        (0..arguments.rounds).map(round).collect()
     })?;
     add("memory of a held lock", " B", &|| {
         let bytes = |way: &Way| Ok(bytes_per_lock(&start()?, &way.acquire)? as f64);
@@ -99,10 +98,10 @@ fn measure(program: &str, arguments: &Arguments) -> Result<Vec<String>> {
 /// Returns the figure of the native way, and the ratio of each other way to that figure. All values
 /// are medians of the rounds.
 fn cells(rounds: &[Vec<f64>], unit: &str) -> String {
-    let native = median(rounds.iter().map(|round| round[0]).collect());
+    let native = median(rounds.iter().map(|round| round[0]));
     let mut cells = vec![format!("{native:.0}{unit}")];
     for way in 1..rounds[0].len() {
-        let ratio = median(rounds.iter().map(|round| round[way] / round[0]).collect());
+        let ratio = median(rounds.iter().map(|round| round[way] / round[0]));
         cells.push(format!("{ratio:.2}"));
     }
     cells.join(" | ")
@@ -111,7 +110,7 @@ fn cells(rounds: &[Vec<f64>], unit: &str) -> String {
 /// Takes the locks that stay held, and lets the server's tables grow to their final size.
 fn prepare(server: &Server, ways: &[Way]) -> Result<Connection> {
     let mut connection = server.connect()?;
-    let first = COUNTED_KEYS.max(KEYS_IN_TURN);
+    let first = KEYS_IN_TURN;
     for (way, keys) in ways.iter().zip(parts(first..first + HELD, HELD / ways.len() as u64)) {
         connection.run(std::slice::from_ref(&way.acquire), keys)?;
     }
@@ -121,7 +120,7 @@ fn prepare(server: &Server, ways: &[Way]) -> Result<Connection> {
 
 /// Returns the server's CPU time for one lock of each way. The ways take turns on one server,
 /// because the speed of the machine can change.
-fn nanoseconds(server: &Server, ways: &[Way]) -> Result<Vec<f64>> {
+fn nanoseconds(server: &Server, ways: &[Way], run: Run, keys: u64) -> Result<Vec<f64>> {
     let mut connection = prepare(server, ways)?;
     // For two seconds after a start, tokens are ahead of the clock, and each token costs a cache
     // miss.
@@ -129,20 +128,19 @@ fn nanoseconds(server: &Server, ways: &[Way]) -> Result<Vec<f64>> {
     let mut times = vec![0.0; ways.len()];
     for _ in 0..TURNS {
         for (way, time) in ways.iter().zip(&mut times) {
-            let work = |connection: &mut Connection| way.run(connection, KEYS_IN_TURN);
+            let work = |connection: &mut Connection| run(way, connection, keys);
             let seconds = processor_time(&mut connection, work)?;
-            *time += seconds * 1e9 / (TURNS * KEYS_IN_TURN) as f64;
+            *time += seconds * 1e9 / (TURNS * keys) as f64;
         }
     }
     eprintln!("  CPU time in ns: {times:.0?}");
     Ok(times)
 }
 
-fn instructions(mut counter: Counter, server: &Server, ways: &[Way]) -> Result<Vec<f64>> {
-    let mut connection = prepare(server, ways)?;
-    let count = |way: &Way| {
-        let work = || way.run(&mut connection, COUNTED_KEYS);
-        Ok(counter.count(way.name, COUNTED_KEYS, work)? as f64)
-    };
-    ways.iter().map(count).collect()
+fn bytes_per_lock(server: &Server, acquire: &Command) -> Result<u64> {
+    let mut connection = server.connect()?;
+    let before: u64 = connection.info("memory", "used_memory")?.parse()?;
+    connection.run(std::slice::from_ref(acquire), 0..KEYS_IN_MEMORY)?;
+    let after: u64 = connection.info("memory", "used_memory")?.parse()?;
+    Ok((after - before) / KEYS_IN_MEMORY)
 }
