@@ -50,3 +50,11 @@ func (ls *listeners) wake(owner string) {
 		r.wake()
 	}
 }
+
+func (ls *listeners) tellNext(owner string, from *lines) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, r := range ls.byOwner[owner] {
+		r.tellNext(from)
+	}
+}
