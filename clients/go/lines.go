@@ -2,7 +2,9 @@ package redislock
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +17,6 @@ const (
 	maxLines = 8
 	// linePause is how long no line is opened after one could not be opened.
 	linePause = 10 * time.Second
-	// echoEnding ends the message with which a new line proves where it leads.
-	echoEnding = "+echo"
 )
 
 // line is one connection that carries only blocked requests.
@@ -29,11 +29,13 @@ type line struct {
 
 // lines has the lines of one subscription. They end with it, because whatever outdates it also outdates them.
 type lines struct {
-	master      *master
-	life        context.Context // that of the subscription
-	idle        chan *line
-	echoes      sync.Map // has a channel for each message that a new line awaits
-	pausedUntil atomic.Int64
+	master *master
+	life   context.Context // that of the subscription
+	idle   chan *line
+
+	adding      sync.Mutex // lets one line at a time be opened, and guards the fields below
+	unproven    *line      // is open, but has not shown yet where it leads; or nil
+	pausedUntil instant
 }
 
 func newLines(life context.Context, m *master) *lines {
@@ -41,33 +43,53 @@ func newLines(life context.Context, m *master) *lines {
 }
 
 // offer returns a channel that has a line now, or may get one later. It does not wait for a connection.
-func (ls *lines) offer() <-chan *line {
-	if len(ls.idle) == 0 && now() >= instant(ls.pausedUntil.Load()) {
-		select {
-		case ls.master.router.lineSlots <- struct{}{}:
-			go ls.open()
-		default:
-		}
+func (ls *lines) offer(waiter *request) <-chan *line {
+	if len(ls.idle) == 0 && ls.adding.TryLock() {
+		go func() {
+			defer ls.adding.Unlock()
+			ls.add(waiter)
+		}()
 	}
 	return ls.idle
 }
 
-// open adds an idle line. The caller has taken a slot for it.
-func (ls *lines) open() {
+// add tries to add an idle line. If the waiter has left before the line is open, a later waiter proves the line.
+func (ls *lines) add(waiter *request) {
+	if ls.unproven == nil && now() >= ls.pausedUntil {
+		ls.unproven = ls.newLine()
+	}
+	l := ls.unproven
+	if l == nil {
+		return
+	}
+	switch isProven, err := l.finds(waiter); {
+	case err != nil:
+		l.hangUp()
+		ls.unproven = nil
+		ls.pausedUntil = now().add(linePause)
+	case isProven:
+		ls.unproven = nil
+		ls.idle <- l
+	}
+}
+
+// newLine returns a line that connects at its first command, or nil if the Client has all its lines.
+func (ls *lines) newLine() *line {
+	slots := ls.master.router.lineSlots
+	select {
+	case slots <- struct{}{}:
+	default:
+		return nil
+	}
 	options := poolOptions(ls.master.client)
 	options.Dialer = dialOnce(options.Dialer)
 	l := &line{lines: ls, pool: redis.NewClient(options)}
 	l.life, l.hangUp = context.WithCancel(ls.life)
 	context.AfterFunc(l.life, func() {
 		_ = l.pool.Close()
-		<-ls.master.router.lineSlots
+		<-slots
 	})
-	if l.reachesSubscription() {
-		ls.idle <- l
-		return
-	}
-	ls.pausedUntil.Store(int64(now().add(linePause)))
-	l.hangUp()
+	return l
 }
 
 // dialOnce keeps go-redis from replacing a connection. A waiter would wait for the new one, which may lead to another
@@ -83,30 +105,27 @@ func dialOnce(dial redis.DialHook) redis.DialHook {
 	}
 }
 
-// reachesSubscription connects the line, and reports whether a random message gets from there to the subscription.
-func (l *line) reachesSubscription() bool {
-	message := uniqueName("line") + echoEnding
-	heard := make(chan struct{})
-	l.lines.echoes.Store(message, heard)
-	defer l.lines.echoes.Delete(message)
-	publish := redis.NewCmd(l.life, "PUBLISH", l.lines.master.router.channels.main, message)
-	if l.pool.Process(l.life, once{publish}) != nil {
-		return false
+// finds reports whether the line leads to a master that knows the waiter. Only its own master knows its random owner.
+func (l *line) finds(waiter *request) (found bool, err error) {
+	info := redis.NewCmd(waiter.trace, "LOCK.INFO", waiter.keys[0], "OWNER", waiter.owner.name)
+	send := func(ctx context.Context, cmd redis.Cmder) error { // A hook could also get a reply from elsewhere.
+		err := l.pool.Process(ctx, cmd)
+		found = roleIn(info.Val()) == "master" && strings.Contains(fmt.Sprint(info.Val()), waiter.owner.name)
+		return err
 	}
-	select {
-	case <-heard:
-		return true
-	case <-time.After(quiet):
-	case <-l.life.Done():
-	}
-	return false
+	err = withHooks(l.lines.master.client, send)(waiter.trace, once{info})
+	return found, err
 }
 
-// hearEcho notes that the message of a new line has arrived.
-func (ls *lines) hearEcho(message string) {
-	if heard, ok := ls.echoes.LoadAndDelete(message); ok {
-		close(heard.(chan struct{}))
+// roleIn returns the first field of a reply to LOCK.INFO, in RESP3 or RESP2.
+func roleIn(info any) any {
+	if fields, ok := info.(map[any]any); ok {
+		return fields["role"]
 	}
+	if words, ok := info.([]any); ok && len(words) > 1 {
+		return words[1]
+	}
+	return nil
 }
 
 // use calls send, which gets the way through the user's hooks and the line. The line is then idle again, or closed.
