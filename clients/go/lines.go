@@ -105,7 +105,7 @@ func dialOnce(dial redis.DialHook) redis.DialHook {
 	}
 }
 
-// finds reports whether the line leads to a master that knows the waiter. Only its own master knows its random owner.
+// finds reports whether the line leads to a master that knows the waiter's random owner.
 func (l *line) finds(waiter *request) (found bool, err error) {
 	info := redis.NewCmd(waiter.trace, "LOCK.INFO", waiter.keys[0], "OWNER", waiter.owner.name)
 	send := func(ctx context.Context, cmd redis.Cmder) error { // A hook could also get a reply from elsewhere.
