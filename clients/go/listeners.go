@@ -51,7 +51,7 @@ func (ls *listeners) wake(owner string) {
 	}
 }
 
-func (ls *listeners) tellNext(owner string, from *lines) {
+func (ls *listeners) tellNext(owner string, from *blockers) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, r := range ls.byOwner[owner] {

@@ -3,6 +3,7 @@ package redislock_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -52,6 +53,18 @@ func renameACopy(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) e
 	return err
 }
 
+// wrapper is a command that has other words than the command in it.
+type wrapper struct {
+	redis.Cmder
+	args []any
+}
+
+func (w wrapper) Args() []any { return w.args }
+
+func renameInAWrapper(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	return renameInPlace(ctx, wrapper{cmd, slices.Clone(cmd.Args())}, next)
+}
+
 // sayNext repeats the message for the first waiter of a key, who may have missed it while it subscribed.
 func (s *server) sayNext(t *testing.T, key string) {
 	for _, waiter := range s.lockInfo(t, key)["queue"].([]any) {
@@ -84,7 +97,7 @@ func TestABlockedRequestPassesTheHooksAndNeedsNoFurtherPermission(t *testing.T) 
 	for _, protocol := range []int{2, 3} {
 		s := startServer(t)
 		check(t, s.Do(t.Context(), "ACL", "SETUSER", "app", "on", ">secret", "~app:*", "&*:grants:*", "+subscribe",
-			"+lock.acquire", "+lock.extend", "+lock.release", "+lock.info").Err())
+			"+lock.acquire", "+lock.extend", "+lock.release").Err())
 		options := &redis.Options{Addr: s.address, Username: "app", Password: "secret", Protocol: protocol}
 		client := closing(t, redis.NewClient(options))
 		client.AddHook(processHook(renameInPlace))
@@ -92,64 +105,109 @@ func TestABlockedRequestPassesTheHooksAndNeedsNoFurtherPermission(t *testing.T) 
 	}
 }
 
-func TestNoBlockedRequestBypassesADialHook(t *testing.T) {
+func TestABlockedRequestThatBypassesADialHookGetsNoGrant(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	other := startServer(t)
 	client := closing(t, redis.NewClient(&redis.Options{Addr: other.address}))
 	client.AddHook(hook{address: s.address})
-	waitAsNext(t, closing(t, redislock.New(client)), s, "{key}", func() bool { return other.calls(t, "lock.info") >= 3 })
-	if other.calls(t, "lock.acquire") > 0 {
-		t.Error("a request has reached the other server")
+	locks := closing(t, redislock.New(client))
+	waitAsNext(t, locks, s, "{key}", func() bool { return other.calls(t, "lock.acquire") >= 2 })
+	if other.DBSize(t.Context()).Val() > 0 {
+		t.Error("the other server has a lock")
 	}
 }
 
-func TestNoBlockedRequestBypassesAHookOfACluster(t *testing.T) {
+// renamingCluster returns a cluster with a hook. The function counts the requests that have passed the hook, and at
+// least those that have reached the node without it.
+func renamingCluster(t *testing.T, rename processHook) (*server, *redislock.Client, func() (passed, bypassed int)) {
+	node, cluster := startCluster(t)
+	var requests atomic.Int64
+	cluster.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if cmd.Name() == "lock.acquire" {
+			requests.Add(1)
+		}
+		return rename(ctx, cmd, next)
+	}))
+	return node, closing(t, redislock.New(cluster)), func() (passed, bypassed int) {
+		all := node.calls(t, "lock.acquire") - 1 // One is the holder's.
+		passed = int(requests.Load())
+		return passed, all - passed
+	}
+}
+
+func TestABlockedRequestThatBypassesAHookOfAClusterGetsNoGrant(t *testing.T) {
 	t.Parallel()
 	for name, rename := range map[string]processHook{
-		"in place": renameInPlace, "restored": renameAndRestore, "copy": renameACopy,
+		"restored": renameAndRestore, "copy": renameACopy, "wrapper": renameInAWrapper,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node, cluster := startCluster(t)
-			// The hook spares the first wait, so that a line opens. A line would not find the waiter of a renamed key.
-			var renames atomic.Bool
-			var requests atomic.Int64
-			cluster.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-				if !renames.Load() {
-					return next(ctx, cmd)
-				}
-				requests.Add(1)
-				return rename(ctx, cmd, next)
-			}))
-			locks := closing(t, redislock.New(cluster))
-			waitAsNext(t, locks, node, "{key}", func() bool { return node.isBlocking(t) })
-			renames.Store(true)
-			waitAsNext(t, locks, node, "app:{key}", func() bool { return requests.Load() >= 3 })
+			node, locks, count := renamingCluster(t, rename)
+			waitAsNext(t, locks, node, "app:{key}", func() bool {
+				_, bypassed := count()
+				return bypassed >= 2
+			})
 		})
 	}
+}
+
+func TestAWaiterDoesNotBlockIfAHookOfAClusterVisiblyRenamesItsKey(t *testing.T) {
+	t.Parallel()
+	node, locks, count := renamingCluster(t, renameInPlace)
+	waitAsNext(t, locks, node, "app:{key}", func() bool {
+		passed, bypassed := count()
+		if bypassed > 0 {
+			t.Fatal("a request has bypassed the hook")
+		}
+		return passed >= 5
+	})
+}
+
+func TestAWaiterDoesNotBlockWithoutAChannel(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
+	var requests atomic.Int64
+	client.AddHook(hook{before: func(_ context.Context, cmd redis.Cmder) {
+		switch args := cmd.Args(); {
+		case slices.Contains(args, "BLOCK"):
+			t.Error("the waiter has sent ", args)
+		case slices.Contains(args, "QUEUE"):
+			requests.Add(1)
+		}
+	}})
+	locks := closing(t, redislock.New(client))
+	// The server refuses the channel for losses once, so the package avoids it for a while.
+	check(t, s.Do(t.Context(), "ACL", "SETUSER", "default", "resetchannels").Err())
+	check(t, locks.Do(t.Context(), "other", nothing, redislock.WithWait(0)))
+	check(t, s.Do(t.Context(), "ACL", "SETUSER", "default", "allchannels").Err())
+	waitAsNext(t, locks, s, "{key}", func() bool { return requests.Load() >= 4 })
 }
 
 func (s *server) isBlocking(t *testing.T) bool {
 	return s.InfoMap(t.Context(), "clients").Item("Clients", "blocked_clients") == "1"
 }
 
-func TestARefusedLineIsNotOpenedAgainAtEachMessage(t *testing.T) {
+func TestARefusedBlockerIsNotOpenedAgainAtEachMessage(t *testing.T) {
 	t.Parallel()
+	const blocker = 3 // The pool and the subscription connect first.
 	s := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
-	var tries, requests atomic.Int64
-	client.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-		if cmd.Name() == "lock.info" {
-			tries.Add(1)
+	var dials, requests atomic.Int64
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if dials.Add(1) == blocker {
 			s.ConfigSet(ctx, "maxclients", "1")
-		} else if tries.Load() > 0 {
+		}
+		return net.Dial(network, address)
+	}
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address, Dialer: dial}))
+	client.AddHook(hook{before: func(context.Context, redis.Cmder) {
+		if dials.Load() >= blocker {
 			requests.Add(1)
 		}
-		return next(ctx, cmd)
-	}))
+	}})
 	waitAsNext(t, closing(t, redislock.New(client)), s, "{key}", func() bool { return requests.Load() >= 2 })
-	if tries.Load() != 1 {
-		t.Error(tries.Load(), " lines were opened")
+	if dials.Load() != blocker {
+		t.Error(dials.Load(), " connections were opened")
 	}
 }
