@@ -32,6 +32,7 @@ final class Router {
     final Driver driver;
     private final Topology topology;
     private final Map<String, Master> masters = new HashMap<>();
+    private final Blocking.Quota quota = new Blocking.Quota();
 
     /** Whether the address has proved to be right. */
     private boolean hasReached;
@@ -166,6 +167,6 @@ final class Router {
     }
 
     private Master masterAt(String address) {
-        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, listeners));
+        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, listeners, quota));
     }
 }

@@ -1,0 +1,93 @@
+package io.github.redislock;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.BiConsumer;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The connections to one master for requests with BLOCK. Each has one request at a time. They only save time, so nobody
+ * waits for one, and their failures say nothing about the master.
+ */
+final class Blocking implements Pool.Events {
+    static final int MAX_CONNECTIONS = 8;
+
+    /** An answer may arrive this long after the end of a block. */
+    private static final int GRACE_MS = 1000;
+    /** The pause after a connection that did not open, as at maxclients. */
+    private static final int REFUSED_MS = 5000;
+
+    /** Limits the connections of one Locks, over all its masters. */
+    static final class Quota {
+        private final List<Connection> connections = new ArrayList<>();
+
+        private boolean hasRoom() {
+            connections.removeIf(Connection::isClosed);
+            return connections.size() < MAX_CONNECTIONS;
+        }
+    }
+
+    /** Whether a waiter can have a connection. */
+    enum Offer {
+        READY,
+        OPENING,
+        NONE
+    }
+
+    private final Loop loop;
+    private final Quota quota;
+    private final Pool pool;
+    private final Runnable onReady;
+    private @Nullable Connection newest;
+
+    Blocking(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
+        this.loop = loop;
+        this.quota = quota;
+        this.pool = new Pool(open, this);
+        this.onReady = onReady;
+    }
+
+    /** Begins to open a connection if none is free. Only one opens at a time. */
+    Offer offer() {
+        if (pool.anyFree() != null) return Offer.READY;
+        if (newest != null && !newest.hasOpened() && !newest.isClosed()) return Offer.OPENING;
+        if (Loop.now() < nextOpening() || !quota.hasRoom()) return Offer.NONE;
+        newest = pool.add();
+        quota.connections.add(newest);
+        return Offer.OPENING;
+    }
+
+    /** Returns false if no connection is free. Otherwise an answer follows, at the latest a second after the block. */
+    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Answer> then) {
+        Connection connection = pool.anyFree();
+        if (connection == null) return false;
+        var silence = loop.new Timer(connection::setAside);
+        silence.set(Loop.now() + blockMs + GRACE_MS);
+        connection.send(Connection.command(words), answer -> {
+            silence.set(Loop.NEVER);
+            then.accept(connection, answer);
+        });
+        return true;
+    }
+
+    void dropAside(Connection answering) {
+        pool.dropAside(answering);
+    }
+
+    /** At the limit, an idle connection makes room for one to another master. */
+    @Override
+    public boolean keepsIdleConnection() {
+        return quota.hasRoom();
+    }
+
+    @Override
+    public void onOpen(Connection connection) {
+        loop.run(onReady);
+    }
+
+    private double nextOpening() {
+        if (newest == null || !newest.isClosed()) return 0;
+        return newest.since + (newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS);
+    }
+}
