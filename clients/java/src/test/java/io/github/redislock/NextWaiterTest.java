@@ -32,6 +32,8 @@ class NextWaiterTest extends Scene {
     private final BlockingQueue<Long> blocks = new LinkedBlockingQueue<>();
 
     private volatile double lastAsked;
+    /** Runs in the package's loop, just before a request with BLOCK is sent. */
+    private volatile Runnable beforeBlock = () -> {};
 
     @Test
     void theLeaseCountsFromTheBlockedRequest() throws Exception {
@@ -52,11 +54,57 @@ class NextWaiterTest extends Scene {
             return freeLater();
         });
         lock.lock(LEASE_MS, TimeUnit.MILLISECONDS);
-        double least = Request.validUntil(freed.get(), LEASE_MS);
-        Lease lease = lock.hold().lease;
-        eventually("the hold has its whole time", () -> lease.remainingMs() + Loop.now() >= least);
-        assertTrue((Long) server.holder("k", "ttl-ms") <= LEASE_MS);
-        lock.unlock();
+        try {
+            double least = Request.validUntil(freed.get(), LEASE_MS);
+            Lease lease = lock.hold().lease;
+            eventually("the hold has its whole time", () -> lease.remainingMs() + Loop.now() >= least);
+            assertTrue((Long) server.holder("k", "ttl-ms") <= LEASE_MS);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    @Test
+    void aMessageDuringTheBlockMakesTheHolderCheckItsLock() throws Exception {
+        take("k");
+        beforeBlock = () -> {
+            free("k");
+            pause(); // The message of the grant arrives before the reply.
+        };
+        watched().acquire("k", LONG);
+        eventually("the holder checks its lock", () -> server.calls("lock.extend") > 0);
+    }
+
+    @Test
+    void aMessageThatOvertakesTheReplyIsKept() throws Exception {
+        Locks own = watched();
+        Router router = own.acquire("other", LONG).lease.request.router;
+        take("k");
+        own.acquireAsync("k");
+        blocks.take();
+        router.loop.run(() -> {
+            for (Listeners.Listener listener : router.listeners.all()) {
+                listener.wake(); // A request is now under way.
+                listener.onNext();
+            }
+        });
+        assertEquals(500, blocks.take());
+    }
+
+    @Test
+    void anOrdinaryRequestFollowsASilentBlock() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = subscribed(Locks.connect(proxy.uri()));
+        take("k");
+        proxy.fallsSilentAt.set("BLOCK");
+        var waiter = remote.acquireAsync(List.of("k"), LONG);
+        eventually("the waiter blocks", () -> proxy.fallsSilentAt.get() == null);
+        free("k");
+        Hold hold = waiter.get();
+        assertEquals(hold.token(), server.holder("k", "token"));
+        hold.close();
+        String owner = hold.lease.request.owner.name;
+        assertNull(server.call("LOCK.ACQUIRE", "k", owner, LEASE_MS), "a delayed request is granted");
     }
 
     @Test
@@ -99,7 +147,9 @@ class NextWaiterTest extends Scene {
                 lastAsked = Loop.now();
                 List<String> words = wordsOf(event.getCommand());
                 int index = words.indexOf("BLOCK");
-                if (index >= 0) blocks.add(Long.valueOf(words.get(index + 1)));
+                if (index < 0) return;
+                beforeBlock.run();
+                blocks.add(Long.valueOf(words.get(index + 1)));
             }
         });
         return subscribed(Locks.of(client));
@@ -115,10 +165,14 @@ class NextWaiterTest extends Scene {
 
     /** Lets a part of the block pass, and returns a time just before the release. */
     private double freeLater() {
-        Loop.await(new CompletableFuture<>(), 100);
+        pause();
         double now = Loop.now();
         free("k");
         return now;
+    }
+
+    private static void pause() {
+        Loop.await(new CompletableFuture<>(), 100);
     }
 
     private static boolean isAcquisition(RedisCommand<?, ?, ?> command) {
@@ -128,6 +182,9 @@ class NextWaiterTest extends Scene {
     private static List<String> wordsOf(RedisCommand<?, ?, ?> command) {
         ByteBuf buffer = Unpooled.buffer();
         command.getArgs().encode(buffer);
-        return buffer.toString(UTF_8).lines().filter(line -> !line.startsWith("$")).toList();
+        return buffer.toString(UTF_8)
+                .lines()
+                .filter(line -> !line.startsWith("$"))
+                .toList();
     }
 }
