@@ -52,7 +52,7 @@ pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<
 fn lock(address: &Address, args: &Run) -> Result<Lock> {
     let program = Path::new(&args.job[0]).file_name().unwrap_or_default().to_string_lossy();
     let client = address.client()?.connect_timeout(connect_timeout::of_lock());
-    let mut lock = client.locks(&args.keys).ttl(args.ttl);
+    let mut lock = client.locks(&args.keys).ttl(args.ttl).waits_once();
     lock = lock.name(args.owner.as_deref().unwrap_or(&program));
     lock = lock.at_least(args.at_least.unwrap_or_default());
     lock = lock.at_most(args.at_most.unwrap_or(Duration::MAX));

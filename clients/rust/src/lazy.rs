@@ -62,6 +62,13 @@ impl LazyConnection {
         }
     }
 
+    /// Works like [`Self::connect`], but does not wait for the connection.
+    pub fn prepare(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) {
+        if self.usable(master).is_none() {
+            self.outcome_or_open(master, BootTime::now(), pause);
+        }
+    }
+
     fn outcome_or_open(
         self: &Arc<Self>,
         master: &Arc<Endpoint>,

@@ -1,6 +1,7 @@
 //! A lock and its settings.
 
 use crate::client::Client;
+use crate::clock::millis;
 use crate::connection::PATIENCE;
 use crate::error::Error;
 use crate::master::{Lane, Route};
@@ -34,6 +35,7 @@ pub struct Lock {
     pub(crate) mode: Mode,
     pub(crate) cooldown: Duration,
     pub(crate) is_session: bool,
+    pub(crate) waits_once: bool,
     pub(crate) at_least: Duration,
     pub(crate) at_most: Duration,
     pub(crate) name: Option<String>,
@@ -68,6 +70,7 @@ impl Client {
             mode: Mode::Exclusive,
             cooldown: Duration::ZERO,
             is_session: false,
+            waits_once: false,
             at_least: Duration::ZERO,
             at_most: Duration::MAX,
             name: None,
@@ -153,6 +156,15 @@ impl Lock {
         self
     }
 
+    /// For `redis-lock run`, whose only wait begins without a subscription. The server says only
+    /// once that a waiter is next, so the waiter asks for that message only when it can hear it. It
+    /// joins the queue with its second request.
+    #[doc(hidden)]
+    pub fn waits_once(mut self) -> Self {
+        self.waits_once = true;
+        self
+    }
+
     /// Creates a command for the keys of the lock, such as `LOCK.RELEASE` for one key, or
     /// `LOCK.MRELEASE` for several keys.
     pub(crate) fn command(&self, name: &str, owner: &Owner) -> Cmd {
@@ -163,6 +175,27 @@ impl Lock {
         };
         command.arg(&self.keys).arg(owner);
         command
+    }
+
+    /// Creates LOCK.ACQUIRE, without the options that say how to wait.
+    pub(crate) fn acquire_command(&self, owner: &Owner) -> Cmd {
+        let mut acquire = self.command("ACQUIRE", owner);
+        // Ask for at least `at_least` now, so that a refusal comes before the work begins.
+        acquire.arg(millis(self.ttl.max(self.at_least)));
+        match self.mode {
+            Mode::Exclusive => {}
+            Mode::Shared => _ = acquire.arg("SHARED"),
+            Mode::Limit(limit) => _ = acquire.arg("LIMIT").arg(limit),
+        }
+        acquire.arg((!self.cooldown.is_zero()).then(|| ("COOLDOWN", millis(self.cooldown))));
+        acquire.arg(self.is_session.then_some("SESSION"));
+        acquire
+    }
+
+    /// Returns whether the next waiter may use BLOCK. With confirmed grants, its lease could outlast
+    /// `at_most`. A session would end with the blocked connection, which others use later.
+    pub(crate) fn may_block(&self) -> bool {
+        self.at_most == Duration::MAX && !self.is_session
     }
 
     /// Creates LOCK.RELEASE. With `cancels`, the server also refuses late requests of the owner.

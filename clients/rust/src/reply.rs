@@ -37,7 +37,15 @@ impl Reply {
                 Err(error) => return Err(error),
             }
         }
-        let Answer { sent, value, .. } = router.call(route, command).await?;
+        Self::without_notify(command, client, route).await
+    }
+
+    pub async fn without_notify(
+        command: &Cmd,
+        client: &Client,
+        route: Route<'_>,
+    ) -> Result<Self, Error> {
+        let Answer { sent, value, .. } = client.router().call(route, command).await?;
         Ok(Self { asked: sent, value, notifier: None })
     }
 

@@ -3,6 +3,7 @@
 //! In a cluster, the client learns the slots from redirections. The cluster client of the crate
 //! `redis` needs permission for CLUSTER SLOTS, and has no connection for a single `SESSION`.
 
+use crate::block_pool::BlockPool;
 use crate::clock::{BootTime, sleep_until};
 use crate::cluster::{ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
@@ -60,6 +61,7 @@ struct Search {
 pub(crate) struct Router {
     topology: Topology,
     pub opener: Arc<Opener>,
+    blocks: Arc<BlockPool>,
     /// The servers that the user has named.
     pub seeds: Vec<Arc<Master>>,
     /// The seeds, and the servers that sentinels and the cluster have named.
@@ -82,10 +84,12 @@ pub(crate) struct Answer {
 impl Router {
     pub fn new(topology: Topology, seeds: Vec<ConnectionInfo>) -> Arc<Self> {
         let opener = Arc::new(Opener::new());
-        let seeds: Vec<_> = seeds.into_iter().map(|seed| Master::new(seed, &opener)).collect();
+        let blocks = Arc::new(BlockPool::new());
+        let seeds = Vec::from_iter(seeds.into_iter().map(|it| Master::new(it, &opener, &blocks)));
         Arc::new(Self {
             topology,
             opener,
+            blocks,
             nodes: Mutex::new(seeds.clone()),
             seeds,
             masters: Mutex::new(HashMap::new()),
@@ -144,9 +148,8 @@ impl Router {
             return Ok(Answer { sent, value, master: None });
         }
         let slot = self.slot(route.key);
-        let is_request = route.lane == Lane::Requests && !route.is_release;
-        if is_request && self.has_sentinels() && self.known(slot).is_some() {
-            let _ = timeout(MAX_CHECK, self.search(Reason::Check)).await;
+        if route.lane == Lane::Requests && !route.is_release {
+            self.check_sentinels().await;
         }
         let mut master = match self.known(slot) {
             Some(master) => master,
@@ -176,6 +179,34 @@ impl Router {
         }
     }
 
+    /// Comes before a request, because a deposed master may still grant locks.
+    async fn check_sentinels(self: &Arc<Self>) {
+        if self.has_sentinels() && self.known(None).is_some() {
+            let _ = timeout(MAX_CHECK, self.search(Reason::Check)).await;
+        }
+    }
+
+    /// Returns whether a request for the key would go to this master.
+    pub async fn is_master_of(self: &Arc<Self>, key: &[u8], master: &Arc<Master>) -> bool {
+        self.check_sentinels().await;
+        self.known(self.slot(key)).is_some_and(|known| Arc::ptr_eq(&known, master))
+    }
+
+    /// Treats the reply to a blocked request like that to any other. It follows no redirection.
+    pub fn judge_blocked(
+        &self,
+        key: &[u8],
+        master: &Arc<Master>,
+        connection: &Connection,
+        reply: Result<Value, Error>,
+    ) -> Result<Value, Error> {
+        let reply = self.judge(master, connection, Lane::Requests, reply);
+        if reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+            self.forget(self.slot(key));
+        }
+        reply
+    }
+
     async fn send(
         &self,
         master: &Arc<Master>,
@@ -195,20 +226,32 @@ impl Router {
         }
         let sent = BootTime::now();
         let reply = self.exchange(master, &connection, route, command, is_asking).await;
+        let value = self.judge(master, &connection, route.lane, reply)?;
+        Ok(Answer { sent, value, master: Some(Arc::clone(master)) })
+    }
+
+    /// Refuses the reply of a replaced master, and drops the connections that a reply outdates.
+    fn judge(
+        &self,
+        master: &Arc<Master>,
+        connection: &Connection,
+        lane: Lane,
+        reply: Result<Value, Error>,
+    ) -> Result<Value, Error> {
         if reply.as_ref().err().is_none_or(|error| error.code().is_some()) {
             self.opener.set_silent(false);
         }
         // Only a guarded command needs to know what a replaced master has done.
         let is_replaced = self.named.borrow().as_ref().is_some_and(|it| !Arc::ptr_eq(it, master));
-        if is_replaced && route.lane != Lane::Guards {
+        if is_replaced && lane != Lane::Guards {
             return Err(Error::new(ErrorKind::Unavailable, "the master has been replaced"));
         }
         // A node of a cluster that is no longer the master redirects, on any connection.
         let is_cluster = matches!(self.topology, Topology::Cluster);
         if !is_cluster && reply.as_ref().is_err_and(Error::is_of_old_master) {
-            master.distrust(&connection);
+            master.distrust(connection);
         }
-        Ok(Answer { sent, value: reply?, master: Some(Arc::clone(master)) })
+        reply
     }
 
     /// Sends the command, and sets the connection aside if the reply does not come in time.
@@ -260,7 +303,7 @@ impl Router {
         let mut nodes = lock(&self.nodes);
         let known = nodes.iter().find(|node| node.server.addr() == server.addr()).cloned();
         known.unwrap_or_else(|| {
-            let node = Master::new(server, &self.opener);
+            let node = Master::new(server, &self.opener, &self.blocks);
             nodes.push(Arc::clone(&node));
             node
         })

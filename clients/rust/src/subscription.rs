@@ -5,7 +5,7 @@ use crate::clock::BootTime;
 use crate::connection::{BACK_OFF, Connection, PATIENCE};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind};
-use crate::listeners::Listeners;
+use crate::listeners::{Listeners, NEXT};
 use crate::mutex::lock;
 use crate::opener::Opener;
 use crate::owner::Owner;
@@ -47,7 +47,7 @@ type Wish = (Topic, watch::Sender<Option<BootTime>>);
 /// The channels of a client, and the listeners that their messages wake.
 pub(crate) struct Channels {
     pub listeners: Arc<Listeners>,
-    name: Owner,
+    name: String,
     /// Until when each topic counts as refused: first grants, then losses.
     refused_until: Mutex<[Option<BootTime>; 2]>,
 }
@@ -56,7 +56,7 @@ impl Channels {
     pub fn new() -> Self {
         Self {
             listeners: Arc::new(Listeners::default()),
-            name: Owner::new("grants"),
+            name: format!("{}{NEXT}", Owner::new("grants")),
             refused_until: Mutex::new([None, None]),
         }
     }
@@ -66,7 +66,7 @@ impl Channels {
         let refused_until = lock(&self.refused_until)[usize::from(topic == Topic::Losses)];
         refused_until.is_none_or(BootTime::is_over).then(|| match topic.slot() {
             Some(slot) => format!("{{{}}}{}", tag_of(slot), self.name),
-            None => self.name.to_string(),
+            None => self.name.clone(),
         })
     }
 
@@ -107,6 +107,11 @@ impl Subscription {
     }
 }
 
+/// Returns whether a subscription has neither begun nor failed.
+pub(crate) fn is_pending(since: &Since) -> bool {
+    since.has_changed().is_ok() && since.borrow().is_none()
+}
+
 /// Returns when the client may have missed a message about the command that it sent at `asked`.
 pub(crate) async fn missed(since: &mut Option<Since>, asked: BootTime) {
     match since {
@@ -125,8 +130,8 @@ async fn serve(
 ) {
     let listeners = Arc::clone(&channels.listeners);
     let receive = move |message: &[Value]| {
-        if let [_, Value::BulkString(owner)] = message {
-            listeners.wake(owner);
+        if let [_, Value::BulkString(text)] = message {
+            listeners.receive(text);
         }
     };
     let open = || opener.open(&server, receive.clone());

@@ -54,6 +54,31 @@ async fn an_owner_that_has_cancelled_a_wait_can_wait_again() {
     release(lock.owner(&owner).wait(SECOND * 5).acquire().await.expect("a free lock")).await;
 }
 
+/// A blocked request needs CANCEL, so the client must end that refusal.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_that_has_cancelled_a_block_can_wait_again() {
+    let server = Server::start();
+    let mut client = server.client();
+    let lock = seat(server.port());
+    let held = lock.acquire().await.expect("a free lock");
+    let lock = lock.owner(&Owner::new("work"));
+    // The first waiter has no subscription yet, and a busy machine can miss a block.
+    let has_blocked = (0..20).any(|_| {
+        let waiter = tokio::spawn(lock.acquire());
+        expect_waiters(&mut client, 1);
+        let has_blocked = (0..100).any(|_| {
+            std::thread::sleep(SECOND / 200);
+            client.text("INFO clients").contains("blocked_clients:1")
+        });
+        waiter.abort();
+        expect_waiters(&mut client, 0);
+        has_blocked
+    });
+    assert!(has_blocked);
+    release(held).await;
+    release(lock.wait(SECOND * 5).acquire().await.expect("a free lock")).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_that_drops_its_guard_gets_a_new_hold() {
     let server = Server::start();
