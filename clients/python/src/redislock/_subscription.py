@@ -151,9 +151,9 @@ class Subscription:
         raise self._router.connector.silence()
 
     def _receive(self) -> tuple[bytes, bytes]:
-        kind, channel, owner = self._raw.read_response()
+        kind, channel, message = self._raw.read_response()
         if kind in (b"message", b"smessage"):
-            self._listeners.wake_owner(owner)
+            self._listeners.deliver(message)
         elif kind == b"sunsubscribe" and channel in self.channels:  # The slot has moved.
             self.channels.discard(channel)
             self._router.topology.doubt(self.address)
