@@ -84,7 +84,7 @@ class Lines:
                     start_thread(partial(self._connect, line))
                 return True
         self._all.discard(line)
-        del self._openings[master, loop]
+        self._openings.pop((master, loop), None)
         return False
 
     def exchange(self, call: BlockedCall) -> Any:
@@ -108,7 +108,8 @@ class Lines:
         line = call.line
         raw = line.connection.raw
         try:
-            await raw.send_command(*call.begin(line.master.address))
+            async with time_limit(call.time_left()):
+                await raw.send_command(*call.begin(line.master.address))
             while call.is_awaited:
                 with suppress(asyncio.TimeoutError):
                     async with time_limit(min(GLANCE, call.time_left())):
