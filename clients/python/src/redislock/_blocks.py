@@ -91,14 +91,13 @@ class Lines:
         line = call.line
         raw = line.connection.raw
         try:
-            if call.is_awaited:
-                raw.send_command(*call.begin(line.master.address))
-            while call.is_awaited:
-                if raw.can_read(max(0.001, min(GLANCE, call.time_left()))):
-                    reply = raw.read_response()
-                    break
-            else:
+            if not call.is_awaited:
                 raise self._connector.silence()
+            raw.send_command(*call.begin(line.master.address))
+            while not raw.can_read(max(0.001, min(GLANCE, call.time_left()))):
+                if not call.is_awaited:
+                    raise self._connector.silence()
+            reply = raw.read_response()
         except BaseException as error:
             self._end_with(line, error)
             raise
