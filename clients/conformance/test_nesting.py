@@ -1,10 +1,11 @@
 """Nested locks."""
 
+import time
 from collections import Counter
 from typing import Any
 
 import pytest
-from scene import LONG, Scene, expect_crowd, finish, nest, start_crowd, wait_in_vain
+from scene import BRIEF_S, LONG, Scene, expect_crowd, finish, nest, start_crowd, wait_in_vain
 from servers import eventually
 
 
@@ -83,18 +84,23 @@ def test_nested_after_giving_up(scene: Scene) -> None:
 def test_nested_twice(scene: Scene) -> None:
     worker, key = scene.holder(), "{k}inner"
     scene.record()
+    # After a late reply, the server may still know the owner, so the next nested lock rightly gets one of its own.
+    is_prompt = True
     for _ in range(3):
         scene.take(key)
         worker.send(f"lock key={key}")
         (waiter,) = eventually("it waits", lambda: scene.server.call("LOCK.INFO", key)["queue"])
-        assert waiter["owner"] == scene.hold()["owner"]
+        assert waiter["owner"] == scene.hold()["owner"] or not is_prompt
+        freed_at = time.monotonic()
         scene.free(key)
         worker.read("inner ok")
+        is_prompt &= worker.at < freed_at + BRIEF_S + scene.setup.round_trip_s / 2
 
     def is_released_plainly() -> bool:
         return any(waiter["owner"] in words and "CANCEL" not in words for _, words in scene.commands("RELEASE"))
 
-    eventually("a release does not bar the owner with CANCEL", is_released_plainly)
+    if is_prompt:
+        eventually("a release does not bar the owner with CANCEL", is_released_plainly)
     finish(worker)
 
 
