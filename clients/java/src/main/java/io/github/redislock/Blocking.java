@@ -13,7 +13,7 @@ import org.jspecify.annotations.Nullable;
 final class Blocking implements Pool.Events {
     static final int MAX_CONNECTIONS = 8;
 
-    /** An answer may arrive this long after the end of a block. */
+    /** A reply may arrive this long after the end of a block. */
     private static final int GRACE_MS = 1000;
     /** The pause after a connection that did not open, as at maxclients. */
     private static final int REFUSED_MS = 5000;
@@ -58,21 +58,21 @@ final class Blocking implements Pool.Events {
         return Offer.OPENING;
     }
 
-    /** Returns false if no connection is free. Otherwise an answer follows, at the latest a second after the block. */
-    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Answer> then) {
+    /** Returns false if no connection is free. Otherwise a reply follows, at the latest a second after the block. */
+    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Reply> then) {
         Connection connection = pool.anyFree();
         if (connection == null) return false;
         var silence = loop.new Timer(connection::setAside);
         silence.set(Loop.now() + blockMs + GRACE_MS);
-        connection.send(Connection.command(words), answer -> {
+        connection.send(Connection.command(words), reply -> {
             silence.set(Loop.NEVER);
-            then.accept(connection, answer);
+            then.accept(connection, reply);
         });
         return true;
     }
 
-    void dropAside(Connection answering) {
-        pool.dropAside(answering);
+    void dropAside(Connection replying) {
+        pool.dropAside(replying);
     }
 
     /** At the limit, an idle connection makes room for one to another master. */

@@ -29,8 +29,8 @@ final class ClientTopology implements Topology {
     }
 
     @Override
-    public void prepare(Master.Lane lane, Consumer<Answer> then) {
-        then.accept(Answer.OK);
+    public void prepare(Master.Lane lane, Consumer<Reply> then) {
+        then.accept(Reply.OK);
     }
 
     @Override
@@ -38,9 +38,9 @@ final class ClientTopology implements Topology {
         return "";
     }
 
-    /** Asks the sentinels only after a first answer, because Lettuce would log a dead server as a dead sentinel. */
+    /** Asks the sentinels only after a first reply, because Lettuce would log a dead server as a dead sentinel. */
     @Override
-    public void onAnswer(int slot, String address, boolean wasMoved) {
+    public void onReply(int slot, String address, boolean wasMoved) {
         if (hasStarted) return;
         hasStarted = true;
         look();
@@ -56,24 +56,24 @@ final class ClientTopology implements Topology {
     private void look() {
         Sentinel asked = sentinel;
         if (asked == null || router.isClosed()) return;
-        asked.send(List.of("SENTINEL", "MASTERS"), answer -> {
+        asked.send(List.of("SENTINEL", "MASTERS"), reply -> {
             timer.set(Loop.now() + SentinelTopology.PAUSE_MS);
-            if (answer.value() instanceof List<?> masters) {
+            if (reply.value() instanceof List<?> masters) {
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters)
-                    check(asked, String.valueOf(Answer.fieldsOf(master).get("name")));
+                    check(asked, String.valueOf(Reply.fieldsOf(master).get("name")));
             } else if (addresses.isEmpty()
-                    && !answer.isTimeout()
-                    && (answer.isRefusal() || ++failures == MAX_FIRST_TRIES)) {
-                if (answer.is("NOPERM")) router.loop.warn("redis-lock cannot watch the sentinels: {}", answer.text());
+                    && !reply.isTimeout()
+                    && (reply.isRefusal() || ++failures == MAX_FIRST_TRIES)) {
+                if (reply.is("NOPERM")) router.loop.warn("redis-lock cannot watch the sentinels: {}", reply.text());
                 close();
             }
         });
     }
 
     private void check(Sentinel asked, String name) {
-        asked.askForMaster(name, answer -> {
-            if (!(answer.value() instanceof String address)) return;
+        asked.askForMaster(name, reply -> {
+            if (!(reply.value() instanceof String address)) return;
             String former = addresses.put(name, address);
             if (former != null && !former.equals(address)) router.leaveMasters();
         });

@@ -31,9 +31,9 @@ final class ClusterTopology implements Topology {
     /** The connections that ask a node for the map. */
     private final Map<String, Pool> pools = new HashMap<>();
 
-    private final List<Consumer<Answer>> waiting = new ArrayList<>();
+    private final List<Consumer<Reply>> waiting = new ArrayList<>();
     private @Nullable Partitions map;
-    /** The node that has answered last. */
+    /** The node that has replied last. */
     private @Nullable String responsive;
 
     private boolean isLoading;
@@ -50,9 +50,9 @@ final class ClusterTopology implements Topology {
     }
 
     @Override
-    public void prepare(Master.Lane lane, Consumer<Answer> then) {
+    public void prepare(Master.Lane lane, Consumer<Reply> then) {
         if (map != null) {
-            then.accept(Answer.OK);
+            then.accept(Reply.OK);
             return;
         }
         waiting.add(then);
@@ -78,7 +78,7 @@ final class ClusterTopology implements Topology {
     }
 
     @Override
-    public void onAnswer(int slot, String address, boolean wasMoved) {
+    public void onReply(int slot, String address, boolean wasMoved) {
         responsive = address;
         if (wasMoved) moved.put(slot, address);
     }
@@ -90,8 +90,8 @@ final class ClusterTopology implements Topology {
 
     @Override
     public void close() {
-        for (Pool pool : pools.values()) pool.close(Answer.failure(Router.CLOSED));
-        resume(Answer.failure(Router.CLOSED));
+        for (Pool pool : pools.values()) pool.close(Reply.failure(Router.CLOSED));
+        resume(Reply.failure(Router.CLOSED));
     }
 
     private @Nullable String ownerOf(int slot) {
@@ -124,9 +124,9 @@ final class ClusterTopology implements Topology {
             loadWith(client);
             return;
         }
-        new Lookup<>(router.loop, nodes(), this::askForMap, (node, answer) -> {
-                    if (!answer.failed()) responsive = node;
-                    onLoaded(answer);
+        new Lookup<>(router.loop, nodes(), this::askForMap, (node, reply) -> {
+                    if (!reply.failed()) responsive = node;
+                    onLoaded(reply);
                 })
                 .askNext();
     }
@@ -141,31 +141,31 @@ final class ClusterTopology implements Topology {
                 router.loop.outside);
         router.driver.track(load);
         load.whenComplete((loaded, error) -> {
-            Answer answer = error == null
-                    ? new Answer(loaded, null)
-                    : Answer.of(Objects.requireNonNullElse(error.getCause(), error));
-            router.loop.run(() -> onLoaded(answer));
+            Reply reply = error == null
+                    ? new Reply(loaded, null)
+                    : Reply.of(Objects.requireNonNullElse(error.getCause(), error));
+            router.loop.run(() -> onLoaded(reply));
         });
     }
 
-    private void askForMap(String address, Consumer<Answer> then) {
+    private void askForMap(String address, Consumer<Reply> then) {
         if (router.isClosed()) {
-            router.loop.run(() -> then.accept(Answer.failure(Router.CLOSED)));
+            router.loop.run(() -> then.accept(Reply.failure(Router.CLOSED)));
             return;
         }
         Pool pool = pools.computeIfAbsent(address, key -> router.poolOf(() -> router.driver.connect(address, false)));
-        pool.first().send(Connection.command(List.of("CLUSTER", "NODES")), answer -> {
-            if (!answer.failed()) pool.inUse().forEach(Connection::retire);
-            then.accept(answer.value() instanceof String text ? parse(text, address) : answer);
+        pool.first().send(Connection.command(List.of("CLUSTER", "NODES")), reply -> {
+            if (!reply.failed()) pool.inUse().forEach(Connection::retire);
+            then.accept(reply.value() instanceof String text ? parse(text, address) : reply);
         });
     }
 
-    private Answer parse(String text, String source) {
+    private Reply parse(String text, String source) {
         Partitions parsed;
         try {
             parsed = ClusterPartitionParser.parse(text);
         } catch (RuntimeException e) {
-            return Answer.of(e);
+            return Reply.of(e);
         }
         // A node that has met no other one does not know its own address.
         for (RedisClusterNode node : parsed) {
@@ -176,23 +176,23 @@ final class ClusterTopology implements Topology {
         parsed.reload(parsed.stream().filter(node -> node.getUri() != null).toList());
         boolean hasLeft =
                 map != null && parsed.stream().allMatch(node -> node.getSlots().isEmpty());
-        return hasLeft ? Answer.failure(source + " knows no slots") : new Answer(parsed, null);
+        return hasLeft ? Reply.failure(source + " knows no slots") : new Reply(parsed, null);
     }
 
-    private void onLoaded(Answer answer) {
+    private void onLoaded(Reply reply) {
         isLoading = false;
         if (map != null) nextLoad = Loop.now() + RELOAD_MS;
-        if (answer.value() instanceof Partitions loaded) {
+        if (reply.value() instanceof Partitions loaded) {
             map = loaded;
             moved.clear();
             router.onReached();
         }
-        resume(answer);
+        resume(reply);
     }
 
-    private void resume(Answer answer) {
-        List<Consumer<Answer>> all = List.copyOf(waiting);
+    private void resume(Reply reply) {
+        List<Consumer<Reply>> all = List.copyOf(waiting);
         waiting.clear();
-        for (Consumer<Answer> then : all) then.accept(answer);
+        for (Consumer<Reply> then : all) then.accept(reply);
     }
 }

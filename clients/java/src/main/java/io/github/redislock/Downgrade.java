@@ -45,15 +45,15 @@ final class Downgrade {
         Loop loop = request.router.loop;
         List<Object> words = request.command("CHANGE", lease.token);
         words.addAll(mode);
-        request.send(words, Master.Lane.EXTENSION, answer -> {
-            if (request.isWorthRepeating(answer)) {
+        request.send(words, Master.Lane.EXTENSION, reply -> {
+            if (request.isWorthRepeating(reply)) {
                 loop.new Timer(() -> change(mode, done)).set(Loop.now() + Request.POLL_MS);
                 return;
             }
             isOpen = false;
-            if (answer.number() > 0) lease.token = answer.number();
-            else if (answer.is("STALE") || answer.is("WRONGTYPE")) lease.wake();
-            else loop.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", request.label(), answer.text());
+            if (reply.number() > 0) lease.token = reply.number();
+            else if (reply.is("STALE") || reply.is("WRONGTYPE")) lease.wake();
+            else loop.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", request.label(), reply.text());
             done.complete(null);
         });
     }

@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
 final class ExitHook {
     /** The lease while the process shuts down. */
     private static final int LAST_TTL_MS = 2000;
-    /** The JVM waits for this long for a server that does not answer. */
+    /** The JVM waits for this long for a server that does not reply. */
     private static final int PATIENCE_MS = 2000;
 
     private final Waits waits;
@@ -39,7 +39,7 @@ final class ExitHook {
         Loop.await(done, PATIENCE_MS);
         waits.router.loop.run(() -> {
             for (Lease lease : waits.router.listeners.leases()) {
-                if (lease.isReleased()) lease.release.onFailure(Answer.SILENCE, false);
+                if (lease.isReleased()) lease.release.onFailure(Reply.SILENCE, false);
             }
         });
         waits.router.loop.flushLog();

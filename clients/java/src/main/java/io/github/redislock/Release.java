@@ -35,9 +35,9 @@ final class Release {
      * Makes the server keep the lock for this time, from any thread. Retries after temporary failures until the lock is
      * lost.
      */
-    CompletableFuture<Answer> keepFor(long ms) {
+    CompletableFuture<Reply> keepFor(long ms) {
         double until = Loop.now() + ms;
-        var done = new CompletableFuture<Answer>();
+        var done = new CompletableFuture<Reply>();
         request.router.loop.run(() -> keep(until, done));
         return done;
     }
@@ -51,21 +51,21 @@ final class Release {
         }
         request.isInDoubt |= lease.downgrade.isOpen();
         isQuiet = isLost;
-        request.end(this::lastCommand, this::onFailure, answer -> {
-            boolean isGone = answer.is("WRONGTYPE") || Long.valueOf(0).equals(answer.value());
+        request.end(this::lastCommand, this::onFailure, reply -> {
+            boolean isGone = reply.is("WRONGTYPE") || Long.valueOf(0).equals(reply.value());
             if (isGone && !lease.downgrade.isOpen()) lease.loss.report(Loss.GONE, null);
-            if (answer.number() == 1 && !keeps) request.freeKeys();
-            boolean hasFailed = answer.failed() && !isGone && !isLost;
+            if (reply.number() == 1 && !keeps) request.freeKeys();
+            boolean hasFailed = reply.failed() && !isGone && !isLost;
             // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
-            finish(hasFailed && keeps && answer.isRefusal() ? answer.explain(request.label()) : null);
+            finish(hasFailed && keeps && reply.isRefusal() ? reply.explain(request.label()) : null);
         });
     }
 
-    void onFailure(Answer answer, boolean isRepeated) {
-        if (isQuiet || answer.is("WRONGTYPE")) return;
+    void onFailure(Reply reply, boolean isRepeated) {
+        if (isQuiet || reply.is("WRONGTYPE")) return;
         isQuiet = true;
         String next = isRepeated ? "is repeated until the lease ends" : "the lock can stay until its lease ends";
-        request.router.loop.warn("{}: the release has failed, and {}: {}", request.label(), next, answer.text());
+        request.router.loop.warn("{}: the release has failed, and {}: {}", request.label(), next, reply.text());
     }
 
     private List<Object> lastCommand() {
@@ -75,12 +75,12 @@ final class Release {
     }
 
     /** The command has no token, because LOCK.CHANGE can replace the token. */
-    private void keep(double until, CompletableFuture<Answer> done) {
+    private void keep(double until, CompletableFuture<Reply> done) {
         long rest = (long) Math.max(1, Math.ceil(until - Loop.now()));
         request.onLeaseAsked(rest);
-        request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, answer -> {
-            if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
-            if (!request.isWorthRepeating(answer) || !lease.isHeld()) done.complete(answer);
+        request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, reply -> {
+            if (reply.number() == 1) keepUntil = Math.max(keepUntil, until);
+            if (!request.isWorthRepeating(reply) || !lease.isHeld()) done.complete(reply);
             else request.router.loop.new Timer(() -> keep(until, done)).set(Loop.now() + Request.POLL_MS);
         });
     }

@@ -23,7 +23,7 @@ final class Router {
 
     /** Sends a command to one master. It is called again after a redirection. */
     interface Sender {
-        void send(Master master, boolean asking, Consumer<Answer> then);
+        void send(Master master, boolean asking, Consumer<Reply> then);
     }
 
     final Loop loop = new Loop();
@@ -37,7 +37,7 @@ final class Router {
     /** Whether the address has proved to be right. */
     private boolean hasReached;
 
-    private boolean hasAnswered;
+    private boolean hasReplied;
     private boolean isClosed;
 
     Router(Driver driver) {
@@ -55,15 +55,15 @@ final class Router {
         return isClosed || driver.isShutDown();
     }
 
-    /** Whether a repeated request may succeed. Before the first answer, only a timeout says nothing of the address. */
-    boolean isTemporary(Answer answer) {
-        if (answer.isRefusal()) return answer.isPassingRefusal();
-        return (hasReached || answer.isTimeout()) && !isClosed();
+    /** Whether a repeated request may succeed. Before the first reply, only a timeout says nothing of the address. */
+    boolean isTemporary(Reply reply) {
+        if (reply.isRefusal()) return reply.isPassingRefusal();
+        return (hasReached || reply.isTimeout()) && !isClosed();
     }
 
-    /** Whether any master has answered a command. */
-    boolean hasAnswered() {
-        return hasAnswered;
+    /** Whether any master has replied to a command. */
+    boolean hasReplied() {
+        return hasReplied;
     }
 
     boolean isSound(String address) {
@@ -76,32 +76,32 @@ final class Router {
     }
 
     /** Opens the connections to one master, from any thread. */
-    CompletableFuture<Answer> warmUp() {
-        var answer = new CompletableFuture<Answer>();
+    CompletableFuture<Reply> warmUp() {
+        var reply = new CompletableFuture<Reply>();
         List<String> ping = List.of("PING");
         Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.REQUEST, first -> {
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
         });
-        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, answer::complete));
-        return answer;
+        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, reply::complete));
+        return reply;
     }
 
     /** Sends a command once, from any thread. */
-    CompletableFuture<Answer> ask(String key, List<?> words) {
-        var answer = new CompletableFuture<Answer>();
-        loop.run(() -> send(slotOf(key), words, Master.Lane.COMMAND, answer::complete));
-        return answer;
+    CompletableFuture<Reply> ask(String key, List<?> words) {
+        var reply = new CompletableFuture<Reply>();
+        loop.run(() -> send(slotOf(key), words, Master.Lane.COMMAND, reply::complete));
+        return reply;
     }
 
-    void send(int slot, List<?> words, Master.Lane lane, Consumer<Answer> then) {
+    void send(int slot, List<?> words, Master.Lane lane, Consumer<Reply> then) {
         call(slot, lane, (master, asking, next) -> master.send(words, asking, lane, next), then);
     }
 
     /** Finds the master, sends a command, and follows the redirections of a cluster. */
-    void call(int slot, Master.Lane lane, Sender sender, Consumer<Answer> then) {
+    void call(int slot, Master.Lane lane, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Answer.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
         }
         topology.prepare(lane, found -> {
@@ -118,7 +118,7 @@ final class Router {
     /** The sentinels name another master. A grant that is still on its way from the former master must not be used. */
     void leaveMasters() {
         hasReached |= !masters.isEmpty();
-        for (Master master : masters.values()) master.close(Answer.failure("the sentinels name another master"));
+        for (Master master : masters.values()) master.close(Reply.failure("the sentinels name another master"));
         masters.clear();
         for (Listeners.Listener listener : listeners.all()) {
             if (listener.request().hasMaster()) listener.wake();
@@ -131,7 +131,7 @@ final class Router {
         loop.run(() -> {
             isClosed = true;
             topology.close();
-            for (Master master : masters.values()) master.close(Answer.failure(CLOSED));
+            for (Master master : masters.values()) master.close(Reply.failure(CLOSED));
             done.complete(true);
         });
         Loop.await(done, Request.RELEASE_MS);
@@ -139,23 +139,23 @@ final class Router {
         loop.flushLog();
     }
 
-    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Answer> then) {
+    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Answer.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
         }
-        sender.send(masterAt(address), asking, answer -> {
-            hasAnswered |= !answer.failed() || answer.isRefusal();
-            hasReached |= hasAnswered;
-            Matcher redirection = answer.isRefusal() ? REDIRECTION.matcher(answer.text()) : null;
-            String other = answer.wasSent() || hops > 0 || isClosed ? address : topology.alternativeTo(address, slot);
+        sender.send(masterAt(address), asking, reply -> {
+            hasReplied |= !reply.failed() || reply.isRefusal();
+            hasReached |= hasReplied;
+            Matcher redirection = reply.isRefusal() ? REDIRECTION.matcher(reply.text()) : null;
+            String other = reply.wasSent() || hops > 0 || isClosed ? address : topology.alternativeTo(address, slot);
             if (!other.equals(address)) {
                 follow(slot, other, 1, false, sender, then);
             } else if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
-                if (!answer.failed()) topology.onAnswer(slot, address, hops > 0 && !asking);
-                then.accept(answer);
+                if (!reply.failed()) topology.onReply(slot, address, hops > 0 && !asking);
+                then.accept(reply);
             } else if (slot < 0) {
-                then.accept(new Answer(null, new RedisCommandExecutionException(IN_CLUSTER)));
+                then.accept(new Reply(null, new RedisCommandExecutionException(IN_CLUSTER)));
             } else {
                 topology.onRedirection();
                 String host = redirection.group(2);

@@ -5,7 +5,7 @@ import java.util.function.Consumer;
 /** Knows where the masters are: behind one address, behind sentinels, or in a cluster. It lives in the loop. */
 interface Topology {
     /** Calls back when {@link #addressOf} is fit for a command in this lane, or with the reason why it is not. */
-    void prepare(Master.Lane lane, Consumer<Answer> then);
+    void prepare(Master.Lane lane, Consumer<Reply> then);
 
     /** Returns where a command goes first. The address is empty if the client of Lettuce chooses it. */
     String addressOf(int slot);
@@ -15,8 +15,8 @@ interface Topology {
         return addressOf(slot);
     }
 
-    /** A master has answered a command for this slot, possibly after a redirection. */
-    default void onAnswer(int slot, String address, boolean wasMoved) {}
+    /** A master has replied to a command for this slot, possibly after a redirection. */
+    default void onReply(int slot, String address, boolean wasMoved) {}
 
     default void onRedirection() {}
 

@@ -33,7 +33,7 @@ import org.junit.jupiter.api.io.TempDir;
 @SuppressWarnings("LockNotBeforeTry") // The server of a test ends with its locks.
 class ConnectionsTest extends Scene {
     private Locks behind(Proxy proxy) {
-        // The client of a user reconnects, and then sends unanswered commands again.
+        // The client of a user reconnects, and then sends the commands without a reply again.
         return closeLater(Locks.of(closeLater(RedisClient.create(proxy.uri()))));
     }
 

@@ -118,7 +118,7 @@ public final class Server implements AutoCloseable {
     }
 
     public static Map<?, ?> fieldsOf(Object reply) {
-        return Answer.fieldsOf(reply);
+        return Reply.fieldsOf(reply);
     }
 
     /** Returns a field of LOCK.INFO. */

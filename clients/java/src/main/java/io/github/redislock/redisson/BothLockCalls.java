@@ -11,7 +11,7 @@ import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 
 /**
- * Answers the calls of RLock and RFencedLock with two locks: first ours, and then that of Redisson. So a holder
+ * Handles the calls of RLock and RFencedLock with two locks: first ours, and then that of Redisson. So a holder
  * excludes the programs that take only one of them.
  *
  * @param lock our lock

@@ -14,7 +14,7 @@ import org.redisson.api.RFuture;
 import org.redisson.client.RedisException;
 import org.redisson.misc.CompletableFutureWrapper;
 
-/** Answers the calls of RLock and RFencedLock, with the exceptions that Redisson throws. */
+/** Handles the calls of RLock and RFencedLock, with the exceptions that Redisson throws. */
 record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
     @Override
     public @Nullable Object call(Method method, Object[] arguments) throws InterruptedException {

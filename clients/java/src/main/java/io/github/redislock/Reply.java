@@ -11,9 +11,9 @@ import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
 /** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
-record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delivery) {
-    static final Answer OK = new Answer(null, null);
-    static final Answer SILENCE = failure("the server does not answer");
+record Reply(@Nullable Object value, @Nullable Throwable error, Delivery delivery) {
+    static final Reply OK = new Reply(null, null);
+    static final Reply SILENCE = failure("the server does not answer");
 
     /** A former master can send these errors. */
     private static final Set<String> OUTDATED =
@@ -32,7 +32,7 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
         SENT_AFTER_PAUSE
     }
 
-    Answer(@Nullable Object value, @Nullable Throwable error) {
+    Reply(@Nullable Object value, @Nullable Throwable error) {
         this(value, error, Delivery.SENT);
     }
 
@@ -44,21 +44,21 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
         return fields;
     }
 
-    static Answer failure(String text) {
-        return new Answer(null, new LockException(text, null));
+    static Reply failure(String text) {
+        return new Reply(null, new LockException(text, null));
     }
 
     /** Lettuce wraps the errors that the server sends while a connection opens, such as WRONGPASS. */
-    static Answer of(Throwable error) {
+    static Reply of(Throwable error) {
         if (error instanceof CancellationException) return failure("the connection has closed");
         for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-            if (cause instanceof RedisCommandExecutionException) return new Answer(null, cause);
+            if (cause instanceof RedisCommandExecutionException) return new Reply(null, cause);
         }
-        return new Answer(null, error);
+        return new Reply(null, error);
     }
 
-    Answer unsent() {
-        return new Answer(value, error, Delivery.UNSENT);
+    Reply unsent() {
+        return new Reply(value, error, Delivery.UNSENT);
     }
 
     boolean wasSent() {
@@ -119,7 +119,7 @@ record Answer(@Nullable Object value, @Nullable Throwable error, Delivery delive
         return false;
     }
 
-    /** With confirmed grants, a master answers UNBLOCKED to commands that it has applied, but cannot confirm. */
+    /** With confirmed grants, a master replies UNBLOCKED to commands that it has applied, but cannot confirm. */
     boolean mayHaveRun() {
         return wasSent() && failed() && (!isRefusal() || is("UNBLOCKED"));
     }
