@@ -83,9 +83,9 @@ class RacesTest extends Scene {
     @Test
     void theLastLeaseEndsWithAtMost() throws Exception {
         Hold hold = locks.acquire("k", LONG.withAtMost(Duration.ofMinutes(12)));
-        var term = new Term(hold.lease.request, 0);
-        assertEquals(600_000, term.stepAt(60_000).ms());
-        assertEquals(320_000, term.stepAt(400_000).ms());
+        var plan = new LeasePlan(hold.lease.request, 0);
+        assertEquals(600_000, plan.stepAt(60_000).ms());
+        assertEquals(320_000, plan.stepAt(400_000).ms());
     }
 
     private static void sleepUntil(double time) {

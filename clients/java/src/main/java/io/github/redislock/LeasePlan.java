@@ -1,23 +1,23 @@
 package io.github.redislock;
 
 /** Decides how long each lease of a hold is. It changes only in the loop. */
-final class Term {
+final class LeasePlan {
     private final Request request;
     private long ttl;
     /** The time at which the lock counts as lost. */
     private volatile double end;
     /** The value of `end` that the lease on the server covers, or 0. */
-    private volatile double coveredEnd;
+    private volatile double reachedEnd;
     /** The server stores the lock until this time, whatever the ttl is. */
     private double storedUntil;
 
-    Term(Request request, double asked) {
+    LeasePlan(Request request, double asked) {
         TimeLimit limit = request.options.timeLimit;
         this.request = request;
         this.ttl = request.options.ttlMs;
         this.end = asked + limit.ms();
         this.storedUntil = limit.isStored() ? end : 0;
-        this.coveredEnd = limit.ms() <= request.firstLeaseMs() ? end : 0;
+        this.reachedEnd = limit.ms() <= request.firstLeaseMs() ? end : 0;
     }
 
     /** The lease that an extension asks for, and the end that it reaches, or 0. */
@@ -28,8 +28,8 @@ final class Term {
     }
 
     /** Whether the lease on the server needs no further extension. */
-    boolean isCovered() {
-        return coveredEnd == end;
+    boolean reachesEnd() {
+        return reachedEnd == end;
     }
 
     boolean isStoredAt(double time) {
@@ -53,7 +53,7 @@ final class Term {
     }
 
     void onExtended(Step step) {
-        coveredEnd = step.reachedEnd;
+        reachedEnd = step.reachedEnd;
     }
 
     /** Moves the end, but never to an earlier time. Returns whether the server must store a later time. */
