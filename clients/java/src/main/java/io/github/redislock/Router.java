@@ -32,7 +32,7 @@ final class Router {
     final Driver driver;
     private final Topology topology;
     private final Map<String, Master> masters = new HashMap<>();
-    private final Blocking.Quota quota = new Blocking.Quota();
+    private final Blockers.Quota quota = new Blockers.Quota();
 
     /** Whether the address has proved to be right. */
     private boolean hasReached;

@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
  * The connections to one master for requests with BLOCK. Each has one request at a time. They only save time, so nobody
  * waits for one, and their failures say nothing about the master.
  */
-final class Blocking implements Pool.Events {
+final class Blockers implements Pool.Events {
     static final int MAX_CONNECTIONS = 8;
 
     /** A reply may arrive this long after the end of a block. */
@@ -29,7 +29,7 @@ final class Blocking implements Pool.Events {
     }
 
     /** Whether a waiter can have a connection. */
-    enum Offer {
+    enum Availability {
         READY,
         OPENING,
         NONE
@@ -41,7 +41,7 @@ final class Blocking implements Pool.Events {
     private final Runnable onReady;
     private @Nullable Connection newest;
 
-    Blocking(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
+    Blockers(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
         this.loop = loop;
         this.quota = quota;
         this.pool = new Pool(open, this);
@@ -49,13 +49,13 @@ final class Blocking implements Pool.Events {
     }
 
     /** Begins to open a connection if none is free. Only one opens at a time. */
-    Offer offer() {
-        if (pool.anyFree() != null) return Offer.READY;
-        if (newest != null && !newest.hasOpened() && !newest.isClosed()) return Offer.OPENING;
-        if (Loop.now() < nextOpening() || !quota.hasRoom()) return Offer.NONE;
+    Availability find() {
+        if (pool.anyFree() != null) return Availability.READY;
+        if (newest != null && !newest.hasOpened() && !newest.isClosed()) return Availability.OPENING;
+        if (Loop.now() < nextOpening() || !quota.hasRoom()) return Availability.NONE;
         newest = pool.add();
         quota.connections.add(newest);
-        return Offer.OPENING;
+        return Availability.OPENING;
     }
 
     /** Returns false if no connection is free. Otherwise a reply follows, at the latest a second after the block. */
