@@ -49,7 +49,7 @@ final class Release {
             finish(null);
             return;
         }
-        request.isInDoubt |= lease.downgrade.isOpen();
+        request.mayStillRun |= lease.downgrade.isOpen();
         isQuiet = isLost;
         request.end(this::lastCommand, this::onFailure, reply -> {
             boolean isGone = reply.is("WRONGTYPE") || Long.valueOf(0).equals(reply.value());
@@ -71,7 +71,7 @@ final class Release {
     private List<Object> lastCommand() {
         long rest = keptMs();
         if (rest > 0) return request.command("EXTEND", rest, "EXACT", "TOKEN", lease.token);
-        return request.isInDoubt ? request.cancellation() : request.command("RELEASE", "TOKEN", lease.token);
+        return request.mayStillRun ? request.cancellation() : request.command("RELEASE", "TOKEN", lease.token);
     }
 
     /** The command has no token, because LOCK.CHANGE can replace the token. */
