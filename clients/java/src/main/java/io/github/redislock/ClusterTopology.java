@@ -155,7 +155,7 @@ final class ClusterTopology implements Topology {
         }
         Pool pool = pools.computeIfAbsent(address, key -> router.poolOf(() -> router.driver.connect(address, false)));
         pool.first().send(Connection.command(List.of("CLUSTER", "NODES")), reply -> {
-            if (!reply.failed()) pool.inUse().forEach(Connection::retire);
+            if (!reply.failed()) pool.inUse().forEach(Connection::drain);
             then.accept(reply.value() instanceof String text ? parse(text, address) : reply);
         });
     }
