@@ -10,21 +10,27 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
-/** The outcome of a command: a value, an error of the server, or the reason why no reply has come. */
+/**
+ * The outcome of a command: a value, an error of the server, or the reason why nothing has come. Errors travel as
+ * values, because no caller in the loop could catch them.
+ */
 record Reply(@Nullable Object value, @Nullable Throwable error, Delivery delivery) {
     static final Reply OK = new Reply(null, null);
+    /** `isSilence` knows this error by its identity, so each copy of this reply must keep it. */
     static final Reply SILENCE = failure("the server does not answer");
 
     /** A former master can send these errors. */
     private static final Set<String> OUTDATED =
             Set.of("NOREPLICAS", "READONLY", "UNBLOCKED", "MASTERDOWN", "CLUSTERDOWN");
 
+    /** These errors end by themselves. WRONGTYPE does so if SET NX holds the key. */
     private static final Set<String> PASSING =
             Set.of("MOVED", "ASK", "LOADING", "TRYAGAIN", "BUSY", "QUARANTINE", "WRONGTYPE");
 
     private static final Pattern TOO_LONG =
             Pattern.compile("must be from 1 to (\\d{1,18}) \\(redislock\\.max-ttl-ms\\)");
 
+    /** Whether a command that has failed has left this process. */
     enum Delivery {
         UNSENT,
         SENT,
@@ -74,6 +80,11 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return error != null;
     }
 
+    /** Whether this is a value or an error of the server, and no failure of the connection. */
+    boolean isFromServer() {
+        return !failed() || isRefusal();
+    }
+
     /** Whether the package has stopped waiting for a connection that has not failed. */
     boolean isSilence() {
         return error != null && error.equals(SILENCE.error);
@@ -92,6 +103,7 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return error instanceof RedisCommandExecutionException;
     }
 
+    /** Whether the server has sent an error that begins with these words. */
     boolean is(String start) {
         return isRefusal() && text().startsWith(start);
     }
@@ -121,9 +133,11 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
 
     /** With confirmed grants, a master replies UNBLOCKED to commands that it has applied, but cannot confirm. */
     boolean mayHaveRun() {
-        return wasSent() && failed() && (!isRefusal() || is("UNBLOCKED"));
+        if (!wasSent()) return false;
+        return !isFromServer() || is("UNBLOCKED");
     }
 
+    /** Returns the error with its first cause, because Lettuce's own message often does not say why. */
     String text() {
         if (error == null) return "";
         Throwable root = error;
@@ -145,7 +159,8 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
             return new LockTakenException(label + cause, error);
         }
         if (is("QUARANTINE")) return new QuarantineException(text, error);
-        return is("DEADLOCK") ? new DeadlockException(text, error) : new LockException(text, error);
+        if (is("DEADLOCK")) return new DeadlockException(text, error);
+        return new LockException(text, error);
     }
 
     private String code() {
