@@ -11,17 +11,20 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
 
-/** Leads the commands of one Locks to the master that has their keys. */
+/** Leads the commands of one Locks to the master that has their keys. It lives in the loop. */
 final class Router {
     static final String CLOSED = "this Locks is closed";
+    /** Takes the place of a slot outside a cluster, and for a channel that belongs to no slot. */
+    static final int NO_SLOT = -1;
 
     private static final String IN_CLUSTER =
             "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient";
-    private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
+    private static final Pattern REDIRECTION = Pattern.compile("(?<kind>MOVED|ASK) \\d+ (?<host>\\S*):(?<port>\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
 
-    /** Sends a command to one master. It is called again after a redirection. */
+    /** Sends a command to one master. It is called again after a redirection, with `asking` if that was ASK. */
     interface Sender {
         void send(Master master, boolean asking, Consumer<Reply> then);
     }
@@ -34,7 +37,7 @@ final class Router {
     private final Map<String, Master> masters = new HashMap<>();
     private final Blockers.Quota quota = new Blockers.Quota();
 
-    /** Whether the address has proved to be right. */
+    /** Whether the address has proved to be right. A failed connection is then an outage, and worth a wait. */
     private boolean hasReached;
 
     private boolean hasReplied;
@@ -45,9 +48,9 @@ final class Router {
         this.topology = driver.topologyOf(this);
     }
 
-    /** Returns the slot of a key, or -1 outside a cluster. */
+    /** Returns the slot of a key, or NO_SLOT outside a cluster. */
     int slotOf(String key) {
-        return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : -1;
+        return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : NO_SLOT;
     }
 
     /** Whether no command can succeed any more. */
@@ -58,7 +61,8 @@ final class Router {
     /** Whether a repeated request may succeed. Before the first reply, only a timeout says nothing of the address. */
     boolean isTemporary(Reply reply) {
         if (reply.isRefusal()) return reply.isPassingRefusal();
-        return (hasReached || reply.isTimeout()) && !isClosed();
+        boolean addressMayBeRight = hasReached || reply.isTimeout();
+        return addressMayBeRight && !isClosed();
     }
 
     /** Whether any master has replied to a command. */
@@ -66,6 +70,7 @@ final class Router {
         return hasReplied;
     }
 
+    /** Whether nothing suggests that another server has replaced this master. */
     boolean isSound(String address) {
         Master master = masters.get(address);
         return master == null || !master.isSuspect;
@@ -80,6 +85,7 @@ final class Router {
         var reply = new CompletableFuture<Reply>();
         List<String> ping = List.of("PING");
         Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.REQUEST, first -> {
+            // A user who may not send PING has still got a working connection.
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
         });
@@ -139,31 +145,50 @@ final class Router {
         loop.flushLog();
     }
 
+    /** Sends the command to this address. It has been at `hops` other addresses before. */
     private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
             loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
         }
         sender.send(masterAt(address), asking, reply -> {
-            hasReplied |= !reply.failed() || reply.isRefusal();
+            hasReplied |= reply.isFromServer();
             hasReached |= hasReplied;
-            Matcher redirection = reply.isRefusal() ? REDIRECTION.matcher(reply.text()) : null;
-            String other = reply.wasSent() || hops > 0 || isClosed ? address : topology.alternativeTo(address, slot);
+
+            // A command that was never sent cannot run twice, so it may try one other server.
+            boolean mayTryOther = !reply.wasSent() && hops == 0 && !isClosed;
+            String other = mayTryOther ? topology.alternativeTo(address, slot) : address;
             if (!other.equals(address)) {
                 follow(slot, other, 1, false, sender, then);
-            } else if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
-                if (!reply.failed()) topology.onReply(slot, address, hops > 0 && !asking);
+                return;
+            }
+
+            Matcher redirection = redirectionIn(reply);
+            if (redirection == null || hops == MAX_REDIRECTIONS) {
+                boolean wasMoved = hops > 0 && !asking; // ASK holds for only one command.
+                if (!reply.failed()) topology.onReply(slot, address, wasMoved);
                 then.accept(reply);
-            } else if (slot < 0) {
+            } else if (slot == NO_SLOT) {
                 then.accept(new Reply(null, new RedisCommandExecutionException(IN_CLUSTER)));
             } else {
                 topology.onRedirection();
-                String host = redirection.group(2);
-                String next = (host.isEmpty() ? address.substring(0, address.lastIndexOf(':')) : host) + ":"
-                        + redirection.group(3);
-                follow(slot, next, hops + 1, redirection.group(1).equals("ASK"), sender, then);
+                boolean isAsk = redirection.group("kind").equals("ASK");
+                follow(slot, targetOf(redirection, address), hops + 1, isAsk, sender, then);
             }
         });
+    }
+
+    private static @Nullable Matcher redirectionIn(Reply reply) {
+        if (!reply.isRefusal()) return null;
+        Matcher redirection = REDIRECTION.matcher(reply.text());
+        return redirection.matches() ? redirection : null;
+    }
+
+    /** A redirection without a host means the host of the node that has sent it. */
+    private static String targetOf(Matcher redirection, String source) {
+        String host = redirection.group("host");
+        if (host.isEmpty()) host = source.substring(0, source.lastIndexOf(':'));
+        return host + ":" + redirection.group("port");
     }
 
     private Master masterAt(String address) {
