@@ -1,12 +1,22 @@
 package io.github.redislock;
 
-/** Decides how long each lease of a hold is. It changes only in the loop. */
+/**
+ * Decides how long each lease of a hold is. Without a time limit, each lease is one ttl. With one, no lease lasts
+ * beyond its end, and a fixed lease asks for all of its time at once.
+ *
+ * <p>It changes only in the loop. The volatile fields are also read by the holder's thread.
+ */
 final class LeasePlan {
+    private static final double NOT_REACHED = 0;
+
     private final Request request;
     private long ttl;
-    /** The time at which the lock counts as lost. */
+    /** The time at which the lock counts as lost, or NEVER. It never moves to an earlier time. */
     private volatile double end;
-    /** The value of `end` that the lease on the server covers, or 0. */
+    /**
+     * The value of `end` that the lease on the server reaches, or NOT_REACHED. A flag would not do, because `end` can
+     * move while an extension is under way.
+     */
     private volatile double reachedEnd;
     /** The server stores the lock until this time, whatever the ttl is. */
     private double storedUntil;
@@ -17,10 +27,10 @@ final class LeasePlan {
         this.ttl = request.options.ttlMs;
         this.end = asked + limit.ms();
         this.storedUntil = limit.isStored() ? end : 0;
-        this.reachedEnd = limit.ms() <= request.firstLeaseMs() ? end : 0;
+        this.reachedEnd = limit.ms() <= request.firstLeaseMs() ? end : NOT_REACHED;
     }
 
-    /** The lease that an extension asks for, and the end that it reaches, or 0. */
+    /** The lease that an extension asks for, and the end that it reaches, or NOT_REACHED. */
     record Step(long ms, double reachedEnd) {}
 
     boolean hasEnd() {
@@ -47,9 +57,11 @@ final class LeasePlan {
     }
 
     Step stepAt(double asked) {
-        double longest = Math.min(Math.max(ttl, Math.ceil(storedUntil - asked)), request.longestLeaseMs);
+        double wanted = Math.max(ttl, Math.ceil(storedUntil - asked));
+        double longest = Math.min(wanted, request.longestLeaseMs);
         double rest = Math.ceil(end - asked);
-        return new Step((long) Math.max(1, Math.min(longest, rest)), rest <= longest ? end : 0);
+        long ms = (long) Math.max(1, Math.min(longest, rest));
+        return new Step(ms, rest <= longest ? end : NOT_REACHED);
     }
 
     void onExtended(Step step) {
