@@ -10,7 +10,8 @@ final class Downgrade {
     /** Completes when the latest LOCK.CHANGE has its outcome. */
     private volatile CompletableFuture<@Nullable Void> outcome = CompletableFuture.completedFuture(null);
 
-    private boolean isOpen;
+    /** Stays true through all repeats of the command. Only the loop uses it. */
+    private boolean isUndecided;
 
     Downgrade(Lease lease) {
         this.lease = lease;
@@ -25,8 +26,8 @@ final class Downgrade {
     }
 
     /** While the outcome is unknown, the old token may be dead, so a refusal of that token is no loss. */
-    boolean isOpen() {
-        return isOpen;
+    boolean isUndecided() {
+        return isUndecided;
     }
 
     /** Whether the server has refused a token only because of a change. Waits for a change that is under way. */
@@ -40,7 +41,7 @@ final class Downgrade {
             done.complete(null);
             return;
         }
-        isOpen = true;
+        isUndecided = true;
         Request request = lease.request;
         Loop loop = request.router.loop;
         List<Object> words = request.command("CHANGE", lease.token);
@@ -50,9 +51,10 @@ final class Downgrade {
                 loop.new Timer(() -> change(mode, done)).set(Loop.now() + Request.POLL_MS);
                 return;
             }
-            isOpen = false;
+            isUndecided = false;
+            boolean isGone = reply.is("STALE") || reply.is("WRONGTYPE");
             if (reply.number() > 0) lease.token = reply.number();
-            else if (reply.is("STALE") || reply.is("WRONGTYPE")) lease.wake();
+            else if (isGone) lease.wake(); // The extension reports the loss.
             else loop.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", request.label(), reply.text());
             done.complete(null);
         });
