@@ -4,14 +4,14 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
-/** Ends a hold on the server: at once, or when the time of atLeast is over. */
+/** Ends a hold on the server: at once, or when the time of atLeast is over. It lives in the loop. */
 final class Release {
     /** Completes with the error that the holder must get, unless that error is a loss. */
     final CompletableFuture<@Nullable LockException> outcome = new CompletableFuture<>();
 
     private final Lease lease;
     private final Request request;
-    /** The end of atLeast. */
+    /** The end of atLeast, or 0. */
     private double keepUntil;
     /** Whether a failure is in the log already, or does not matter because the lock is lost. */
     private boolean isQuiet;
@@ -49,16 +49,20 @@ final class Release {
             finish(null);
             return;
         }
-        request.mayStillRun |= lease.downgrade.isOpen();
+        // LOCK.CHANGE may have replaced the token, and CANCEL needs none.
+        request.mayStillRun |= lease.downgrade.isUndecided();
         isQuiet = isLost;
-        request.end(this::lastCommand, this::onFailure, reply -> {
-            boolean isGone = reply.is("WRONGTYPE") || Long.valueOf(0).equals(reply.value());
-            if (isGone && !lease.downgrade.isOpen()) lease.loss.report(Loss.GONE, null);
-            if (reply.number() == 1 && !keeps) request.freeKeys();
-            boolean hasFailed = reply.failed() && !isGone && !isLost;
-            // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
-            finish(hasFailed && keeps && reply.isRefusal() ? reply.explain(request.label()) : null);
-        });
+        request.end(this::lastCommand, this::onFailure, reply -> onEnded(reply, keeps, isLost));
+    }
+
+    private void onEnded(Reply reply, boolean keeps, boolean isLost) {
+        // The method `number` would also return 0 for a reply without a value, which is no loss.
+        boolean isGone = reply.is("WRONGTYPE") || Long.valueOf(0).equals(reply.value());
+        if (isGone && !lease.downgrade.isUndecided()) lease.loss.report(Loss.GONE, null);
+        if (reply.number() == 1 && !keeps) request.freeKeys();
+        // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
+        boolean isRefused = reply.isRefusal() && !isGone && !isLost;
+        finish(isRefused && keeps ? reply.explain(request.label()) : null);
     }
 
     void onFailure(Reply reply, boolean isRepeated) {
@@ -71,7 +75,8 @@ final class Release {
     private List<Object> lastCommand() {
         long rest = keptMs();
         if (rest > 0) return request.command("EXTEND", rest, "EXACT", "TOKEN", lease.token);
-        return request.mayStillRun ? request.cancellation() : request.command("RELEASE", "TOKEN", lease.token);
+        if (request.mayStillRun) return request.cancellation();
+        return request.command("RELEASE", "TOKEN", lease.token);
     }
 
     /** The command has no token, because LOCK.CHANGE can replace the token. */
@@ -80,8 +85,12 @@ final class Release {
         request.onLeaseAsked(rest);
         request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, reply -> {
             if (reply.number() == 1) keepUntil = Math.max(keepUntil, until);
-            if (!request.isWorthRepeating(reply) || !lease.isHeld()) done.complete(reply);
-            else request.router.loop.new Timer(() -> keep(until, done)).set(Loop.now() + Request.POLL_MS);
+            if (request.isWorthRepeating(reply) && lease.isHeld()) {
+                var retry = request.router.loop.new Timer(() -> keep(until, done));
+                retry.set(Loop.now() + Request.POLL_MS);
+            } else {
+                done.complete(reply);
+            }
         });
     }
 
