@@ -13,7 +13,9 @@ final class Loss {
     final CompletableFuture<LockLostException> future = new CompletableFuture<>();
 
     private final Request request;
+    /** The loop and the holder's thread can both find a loss. The first reason counts, and never changes. */
     private final AtomicReference<@Nullable LockLostException> first = new AtomicReference<>();
+
     private final AtomicBoolean isLogged = new AtomicBoolean();
 
     Loss(Request request) {
