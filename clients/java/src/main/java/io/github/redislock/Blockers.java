@@ -7,8 +7,8 @@ import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The connections to one master for requests with BLOCK. Each has one request at a time. They only save time, so nobody
- * waits for one, and their failures say nothing about the master.
+ * The connections to one master for requests with BLOCK. A blocker has one request at a time. Blockers only save time,
+ * so nobody waits for one, and their failures say nothing about the master.
  */
 final class Blockers implements Pool.Events {
     static final int MAX_CONNECTIONS = 8;
@@ -39,6 +39,7 @@ final class Blockers implements Pool.Events {
     private final Quota quota;
     private final Pool pool;
     private final Runnable onReady;
+    /** The only blocker that can be opening. If it has closed, it decides when the next one may open. */
     private @Nullable Connection newest;
 
     Blockers(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
@@ -51,7 +52,8 @@ final class Blockers implements Pool.Events {
     /** Begins to open a connection if none is free. Only one opens at a time. */
     Availability find() {
         if (pool.anyFree() != null) return Availability.READY;
-        if (newest != null && !newest.hasOpened() && !newest.isClosed()) return Availability.OPENING;
+        boolean isOpening = newest != null && !newest.hasOpened() && !newest.isClosed();
+        if (isOpening) return Availability.OPENING;
         if (Loop.now() < nextOpening() || !quota.hasRoom()) return Availability.NONE;
         newest = pool.add();
         quota.connections.add(newest);
@@ -88,6 +90,7 @@ final class Blockers implements Pool.Events {
 
     private double nextOpening() {
         if (newest == null || !newest.isClosed()) return 0;
-        return newest.since + (newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS);
+        int pauseMs = newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS;
+        return newest.since + pauseMs;
     }
 }
