@@ -11,10 +11,11 @@ import java.util.Set;
 import java.util.concurrent.atomic.AtomicLong;
 import org.jspecify.annotations.Nullable;
 
-/** A unit of work: a lock and the locks that are nested in it. */
+/** A unit of work: a lock and the locks that are nested in it. Its keys change only in the loop. */
 final class Owner {
     private static final String PROCESS =
             cut(host()) + ":" + ProcessHandle.current().pid() + ":";
+    /** Starts at random, because two containers can have the same host name and process ID. */
     private static final AtomicLong NEXT = new AtomicLong(new SecureRandom().nextLong());
 
     /**
@@ -33,12 +34,13 @@ final class Owner {
 
     /** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
     static Owner reserve(List<String> keys, String name, @Nullable Owner enclosing) {
-        Owner owner =
-                enclosing != null && enclosing.keys.size() < MAX_KEYS && Collections.disjoint(enclosing.keys, keys)
-                        ? enclosing
-                        : new Owner(uniqueName(name));
+        Owner owner = enclosing != null && enclosing.canTake(keys) ? enclosing : new Owner(uniqueName(name));
         owner.keys.addAll(keys);
         return owner;
+    }
+
+    private boolean canTake(List<String> further) {
+        return keys.size() < MAX_KEYS && Collections.disjoint(keys, further);
     }
 
     static String uniqueName(String name) {
@@ -48,9 +50,10 @@ final class Owner {
     /** Notifications return the name as text, so it must survive UTF-8. */
     private static String cut(String text) {
         var start = new StringBuilder();
-        text.codePoints()
-                .limit(80)
-                .forEach(point -> start.appendCodePoint(Character.getType(point) == Character.SURROGATE ? '?' : point));
+        text.codePoints().limit(80).forEach(point -> {
+            boolean isLoneSurrogate = Character.getType(point) == Character.SURROGATE;
+            start.appendCodePoint(isLoneSurrogate ? '?' : point);
+        });
         return start.toString();
     }
 
