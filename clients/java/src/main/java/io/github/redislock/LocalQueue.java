@@ -13,8 +13,10 @@ import java.util.Set;
 final class LocalQueue {
     static final int WIDTH = 64;
 
+    /** The waiters for one list of keys. Somebody waits outside only while WIDTH waiters are inside. */
     private static final class Crowd {
         final Set<Runnable> outside = new LinkedHashSet<>();
+        /** How many waiters may ask the server. */
         int inside;
     }
 
@@ -34,11 +36,15 @@ final class LocalQueue {
     /** Must be called once after each `enter`, with the same objects. */
     void leave(List<String> keys, Runnable waiter) {
         Crowd crowd = crowds.get(keys);
-        if (crowd == null || crowd.outside.remove(waiter)) return;
+        if (crowd == null) return;
+        boolean wasOutside = crowd.outside.remove(waiter);
+        if (wasOutside) return;
         if (crowd.outside.isEmpty()) {
-            if (--crowd.inside == 0) crowds.remove(keys);
+            crowd.inside--;
+            if (crowd.inside == 0) crowds.remove(keys);
             return;
         }
+        // The next waiter replaces this one, so the count stays.
         Runnable next = crowd.outside.iterator().next();
         crowd.outside.remove(next);
         next.run();
