@@ -17,10 +17,11 @@ final class AsyncWork<T extends @Nullable Object> {
     }
 
     CompletableFuture<T> runWith(CompletableFuture<Hold> granted) {
+        // A caller that ends the result ends the wait. After the grant, `cancel` has no effect.
         result.whenComplete((value, error) -> granted.cancel(false));
         granted.whenComplete((hold, error) -> {
             if (error != null) result.completeExceptionally(error);
-            else if (result.isDone()) hold.lease.end(0);
+            else if (result.isDone()) hold.lease.end(0); // The caller has given up just before the grant.
             else run(hold);
         });
         return result;
@@ -28,13 +29,18 @@ final class AsyncWork<T extends @Nullable Object> {
 
     private void run(Hold hold) {
         hold.keepWithoutReference(); // Work can go on although nothing refers to its stage.
-        CompletableFuture.completedFuture(hold)
-                .thenCompose(held -> Objects.requireNonNull(work.apply(held), "the work has returned no stage"))
-                .whenComplete((value, error) -> hold.closeAsync().whenComplete((unused, closeError) -> {
-                    if (closeError != null) fail(unwrap(closeError), error);
-                    else if (error != null) result.completeExceptionally(unwrap(error));
-                    else result.complete(value);
-                }));
+        // Within thenCompose, work that throws at once becomes a failed stage too.
+        CompletableFuture<T> ended = CompletableFuture.completedFuture(hold)
+                .thenCompose(held -> Objects.requireNonNull(work.apply(held), "the work has returned no stage"));
+        ended.whenComplete((value, error) -> closeAndComplete(hold, value, error));
+    }
+
+    private void closeAndComplete(Hold hold, T value, @Nullable Throwable workError) {
+        hold.closeAsync().whenComplete((unused, closeError) -> {
+            if (closeError != null) fail(unwrap(closeError), workError);
+            else if (workError != null) result.completeExceptionally(unwrap(workError));
+            else result.complete(value);
+        });
     }
 
     private void fail(Throwable closeError, @Nullable Throwable workError) {
