@@ -28,21 +28,29 @@ final class ExitHook {
         whileRunning(() -> Runtime.getRuntime().removeShutdownHook(thread));
     }
 
+    /** The loop's thread is a daemon. It runs on during the shutdown, but only this hook makes the JVM wait for it. */
     private void run() {
+        Loop loop = waits.router.loop;
         waits.dismiss("the JVM shuts down");
         var done = new CompletableFuture<@Nullable Void>();
-        waits.router.loop.run(() -> {
-            var all = waits.router.listeners.leases().stream().map(lease -> lease.shortenTo(LAST_TTL_MS));
-            CompletableFuture.allOf(all.toArray(CompletableFuture<?>[]::new))
-                    .whenComplete((unused, error) -> done.complete(null));
-        });
+        loop.run(() -> shortenLeases(done));
         Loop.await(done, PATIENCE_MS);
-        waits.router.loop.run(() -> {
-            for (Lease lease : waits.router.listeners.leases()) {
-                if (lease.isReleased()) lease.release.onFailure(Reply.SILENCE, false);
-            }
-        });
-        waits.router.loop.flushLog();
+        loop.run(this::logUnfinishedReleases);
+        loop.flushLog();
+    }
+
+    private void shortenLeases(CompletableFuture<@Nullable Void> done) {
+        CompletableFuture<?>[] shortened = waits.router.listeners.leases().stream()
+                .map(lease -> lease.shortenTo(LAST_TTL_MS))
+                .toArray(CompletableFuture<?>[]::new);
+        CompletableFuture.allOf(shortened).whenComplete((unused, error) -> done.complete(null));
+    }
+
+    /** A released lease stays a listener until its release has ended. The process will not live to repeat it. */
+    private void logUnfinishedReleases() {
+        for (Lease lease : waits.router.listeners.leases()) {
+            if (lease.isReleased()) lease.release.onFailure(Reply.SILENCE, false);
+        }
     }
 
     private static void whileRunning(Runnable changeOfHooks) {
