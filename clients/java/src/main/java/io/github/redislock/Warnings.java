@@ -18,9 +18,19 @@ final class Warnings {
     }
 
     void once(String error, String text) {
-        Iterator<Double> times = seenAt.values().iterator();
-        while (times.hasNext() && times.next() + QUIET_MS < Loop.now()) times.remove();
-        if (seenAt.remove(error) == null) loop.warn("{}", text);
+        forgetOldErrors();
+        // `put` alone would not move the error to the end of the map.
+        boolean isNew = seenAt.remove(error) == null;
+        if (isNew) loop.warn("{}", text);
         seenAt.put(error, Loop.now());
+    }
+
+    private void forgetOldErrors() {
+        Iterator<Double> times = seenAt.values().iterator();
+        while (times.hasNext()) {
+            double time = times.next();
+            if (time + QUIET_MS >= Loop.now()) return;
+            times.remove();
+        }
     }
 }
