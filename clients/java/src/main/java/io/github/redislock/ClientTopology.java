@@ -17,8 +17,11 @@ final class ClientTopology implements Topology {
 
     private final Router router;
     private final Loop.Timer timer;
+    /** The latest address of each master that the sentinels watch, by its name. */
     private final Map<String, String> addresses = new HashMap<>();
+    /** Is null if the client has proved to have no sentinels, and after `close`. */
     private @Nullable Sentinel sentinel;
+
     private boolean hasStarted;
     private int failures;
 
@@ -60,15 +63,26 @@ final class ClientTopology implements Topology {
             timer.set(Loop.now() + SentinelTopology.PAUSE_MS);
             if (reply.value() instanceof List<?> masters) {
                 // The addresses in this reply change only at the end of a failover.
-                for (Object master : masters)
-                    check(asked, String.valueOf(Reply.fieldsOf(master).get("name")));
-            } else if (addresses.isEmpty()
-                    && !reply.isTimeout()
-                    && (reply.isRefusal() || ++failures == MAX_FIRST_TRIES)) {
-                if (reply.is("NOPERM")) router.loop.warn("redis-lock cannot watch the sentinels: {}", reply.text());
-                close();
+                for (Object master : masters) {
+                    String name = String.valueOf(Reply.fieldsOf(master).get("name"));
+                    check(asked, name);
+                }
+            } else {
+                onFailure(reply);
             }
         });
+    }
+
+    /** Stops asking if the client seems to have no sentinels. */
+    private void onFailure(Reply reply) {
+        boolean hasSeenSentinels = !addresses.isEmpty();
+        if (hasSeenSentinels || reply.isTimeout()) return;
+        if (!reply.isRefusal()) {
+            failures++;
+            if (failures != MAX_FIRST_TRIES) return;
+        }
+        if (reply.is("NOPERM")) router.loop.warn("redis-lock cannot watch the sentinels: {}", reply.text());
+        close();
     }
 
     private void check(Sentinel asked, String name) {
