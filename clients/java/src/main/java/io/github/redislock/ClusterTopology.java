@@ -31,7 +31,9 @@ final class ClusterTopology implements Topology {
     /** The connections that ask a node for the map. */
     private final Map<String, Pool> pools = new HashMap<>();
 
+    /** The commands that await the first map. Later commands use the old map while a new one loads. */
     private final List<Consumer<Reply>> waiting = new ArrayList<>();
+
     private @Nullable Partitions map;
     /** The node that has replied last. */
     private @Nullable String responsive;
@@ -67,8 +69,11 @@ final class ClusterTopology implements Topology {
         reload();
         List<String> nodes = nodes();
         List<String> sound = nodes.stream().filter(router::isSound).toList();
-        if (sound.isEmpty()) return nodes.isEmpty() ? "" : nodes.get((int) (Math.random() * nodes.size()));
-        return sound.get(0);
+        if (!sound.isEmpty()) return sound.get(0);
+        if (nodes.isEmpty()) return "";
+        // All nodes have failed. A random choice does not stick to one that stays dead.
+        int any = (int) (Math.random() * nodes.size());
+        return nodes.get(any);
     }
 
     @Override
@@ -124,13 +129,14 @@ final class ClusterTopology implements Topology {
             loadWith(client);
             return;
         }
-        new Lookup<>(router.loop, nodes(), this::askForMap, (node, reply) -> {
-                    if (!reply.failed()) responsive = node;
-                    onLoaded(reply);
-                })
-                .askNext();
+        var lookup = new Lookup<>(router.loop, nodes(), this::askForMap, (node, reply) -> {
+            if (!reply.failed()) responsive = node;
+            onLoaded(reply);
+        });
+        lookup.askNext();
     }
 
+    /** The client's methods block, so they run outside the loop. */
     private void loadWith(RedisClusterClient client) {
         boolean isFirst = map == null;
         var load = CompletableFuture.supplyAsync(
@@ -174,9 +180,10 @@ final class ClusterTopology implements Topology {
             }
         }
         parsed.reload(parsed.stream().filter(node -> node.getUri() != null).toList());
-        boolean hasLeft =
-                map != null && parsed.stream().allMatch(node -> node.getSlots().isEmpty());
-        return hasLeft ? Reply.failure(source + " knows no slots") : new Reply(parsed, null);
+        // A node that has left the cluster must not replace a good map with its empty one.
+        boolean hasNoSlots = parsed.stream().allMatch(node -> node.getSlots().isEmpty());
+        if (map != null && hasNoSlots) return Reply.failure(source + " knows no slots");
+        return new Reply(parsed, null);
     }
 
     private void onLoaded(Reply reply) {
@@ -190,6 +197,7 @@ final class ClusterTopology implements Topology {
         resume(reply);
     }
 
+    /** Works on a copy, because a caller may begin to wait again. */
     private void resume(Reply reply) {
         List<Consumer<Reply>> all = List.copyOf(waiting);
         waiting.clear();
