@@ -83,14 +83,11 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
     @Override
     public Optional<SimpleLock> lock(LockConfiguration job) {
         try {
-            try {
-                return Optional.of(acquire(job, SHORTEST_LEASE));
-            } catch (LockLostException late) {
-                return Optional.of(acquire(job, SLOW_LEASE));
-            }
+            return Optional.of(acquire(job));
         } catch (LockTakenException e) {
             // A key with other data would skip the job for ever. The old provider's lock looks the same.
-            if (e.getCause() != null && logged.add(job.getName())) {
+            boolean hasOtherData = e.getCause() != null;
+            if (hasOtherData && logged.add(job.getName())) {
                 LoggerFactory.getLogger(Locks.class).warn("{}, so the job is skipped", e.getMessage());
             }
             return Optional.empty();
@@ -99,6 +96,15 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
             throw failure(e);
         } catch (LockException e) {
             throw failure(e);
+        }
+    }
+
+    /** A request ends with a loss only if its grant came after the end of its lease. A longer lease can mend that. */
+    private SimpleLock acquire(LockConfiguration job) throws InterruptedException {
+        try {
+            return acquire(job, SHORTEST_LEASE);
+        } catch (LockLostException late) {
+            return acquire(job, SLOW_LEASE);
         }
     }
 
@@ -143,8 +149,8 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
         protected Optional<SimpleLock> doExtend(LockConfiguration next) {
             boolean isValid = ClockProvider.now().isBefore(lockConfiguration.getLockAtMostUntil());
             try {
-                if (isValid && hold.extend(next.getLockAtMostFor(), next.getLockAtLeastFor()))
-                    return Optional.of(new JobLock(next, hold));
+                boolean isExtended = isValid && hold.extend(next.getLockAtMostFor(), next.getLockAtLeastFor());
+                if (isExtended) return Optional.of(new JobLock(next, hold));
             } catch (LockException e) {
                 throw failure(e);
             }
