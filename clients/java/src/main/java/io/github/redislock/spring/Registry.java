@@ -32,6 +32,7 @@ abstract class Registry {
     /** The locks that are held, so that any thread can renew them. */
     private final Map<String, Hold> holds = new ConcurrentHashMap<>();
 
+    /** Whether locks stay until they are unlocked, in place of having a fixed lease. */
     private volatile boolean renews;
 
     /** One of the methods that lock. */
@@ -65,8 +66,8 @@ abstract class Registry {
     public void renewLock(Object lockKey, Duration ttl) {
         String key = keyOf(lockKey);
         Hold hold = holds.get(key);
-        if (hold == null || !hold.extend(ttl))
-            throw new IllegalStateException("lock " + key + ": not held by this registry");
+        boolean isRenewed = hold != null && hold.extend(ttl);
+        if (!isRenewed) throw new IllegalStateException("lock " + key + ": not held by this registry");
     }
 
     /**
@@ -101,17 +102,21 @@ abstract class Registry {
             if (holdOf(lock) != null) {
                 // The leader election enters again and leaves at once. With a new hold, it would lead without a lock.
                 lock.lockAgain();
-            } else if (attempt.enter(lock)) {
-                Hold granted = lock.hold();
-                holds.merge(key, granted, (old, next) -> next.isHeld() ? next : old);
-                granted.lost().thenRun(() -> holds.remove(key, granted));
-            } else {
-                return false;
+                return true;
             }
-            return true;
+            boolean isGranted = attempt.enter(lock);
+            if (isGranted) remember(key, lock.hold());
+            return isGranted;
         } catch (LockException e) {
             throw new CannotAcquireLockException(e.getMessage(), e);
         }
+    }
+
+    private void remember(String key, Hold granted) {
+        // A thread that was paused after its grant must not replace the hold of its successor with a lost one.
+        holds.merge(key, granted, (old, next) -> next.isHeld() ? next : old);
+        // A lock that expires may never be unlocked.
+        granted.lost().thenRun(() -> holds.remove(key, granted));
     }
 
     private void leave(String key) {
@@ -135,6 +140,7 @@ abstract class Registry {
         }
     }
 
+    /** Has no state of its own. Its methods with a Duration are those of DistributedLock in Spring Integration 7. */
     static class RegistryLock implements Lock {
         private final Registry registry;
         private final String key;
