@@ -19,9 +19,9 @@ final class Proxies {
         default @Nullable Object invoke(Object proxy, Method method, Object @Nullable [] given) throws Throwable {
             Object[] arguments = given == null ? new Object[0] : given;
             if (method.getDeclaringClass() != Object.class) return call(method, arguments);
-            return method.getName().equals("equals")
-                    ? equals(handlerOf(arguments[0]))
-                    : forward(this, method, arguments);
+            // The other object is a proxy too, and would never equal a handler.
+            if (method.getName().equals("equals")) return equals(handlerOf(arguments[0]));
+            return forward(this, method, arguments);
         }
     }
 
@@ -33,6 +33,7 @@ final class Proxies {
         return proxy != null && Proxy.isProxyClass(proxy.getClass()) ? Proxy.getInvocationHandler(proxy) : null;
     }
 
+    /** Calls the method, and throws its own exception, without the wrapper that reflection adds. */
     static Object forward(Object target, Method method, Object[] arguments) throws Throwable {
         try {
             return method.invoke(target, arguments);
