@@ -112,16 +112,21 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
 
     @SuppressWarnings("deprecation") // JDK 17 has only getId.
     static void requireThisThread(Method method, Object[] arguments) {
-        if (arguments.length > 0
-                && (long) arguments[0] != Thread.currentThread().getId()) {
+        if (arguments.length == 0) return;
+        long threadId = (long) arguments[0];
+        if (threadId != Thread.currentThread().getId()) {
             throw Proxies.unsupported(method, "the id of the calling thread, or a Hold, which belongs to no thread");
         }
     }
 
     /** Returns one of the times in front of the unit, or 0 if it is missing. A time below zero can have no unit. */
     static long millis(Object[] arguments, int index) {
-        long time = index < arguments.length - 1 ? (long) arguments[index] : 0;
-        return time > 0 ? Math.max(1, ((TimeUnit) arguments[arguments.length - 1]).toMillis(time)) : 0;
+        int unitIndex = arguments.length - 1;
+        if (index >= unitIndex) return 0;
+        long time = (long) arguments[index];
+        if (time <= 0) return 0;
+        TimeUnit unit = (TimeUnit) arguments[unitIndex];
+        return Math.max(1, unit.toMillis(time)); // A tiny time must not become 0, which means none.
     }
 
     @Override
