@@ -61,10 +61,15 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
         };
     }
 
-    /** Returns Redisson's result, because the programs that take only its lock still write with its tokens. */
+    /**
+     * Takes both locks in turns. A turn that does not get Redisson's lock gives ours back. Returns Redisson's result,
+     * because the programs that take only its lock still write with its tokens.
+     */
     private @Nullable Object enter(Entry entry) throws Throwable {
         long ourLeaseMs = entry.leaseMs;
-        for (long turnMs = TURN_MS; entry.takeOurs(ours, ourLeaseMs); turnMs += TURN_MS) {
+        for (long turnMs = TURN_MS; ; turnMs += TURN_MS) {
+            boolean hasOurs = entry.takeOurs(ours, ourLeaseMs);
+            if (!hasOurs) return entry.refusal();
             boolean hasBoth = false;
             try {
                 Object grant = entry.takeTheirs(theirs, turnMs);
@@ -78,11 +83,10 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
             } finally {
                 if (!hasBoth) leave(ours);
             }
-            if (!entry.mayWait()) break;
+            if (!entry.mayWait()) return entry.refusal();
             // Leave the outer entries too. They have lost Redisson's lock, and would keep our lock through all turns.
             while (ours.getHoldCount() > 0) leave(ours);
         }
-        return entry.refusal();
     }
 
     /** Redisson would throw in an interrupted thread. */
@@ -148,6 +152,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
         }
 
         boolean takeOurs(RLock ours, long ourLeaseMs) throws Throwable {
+            // Redisson's methods take nothing, one time with a unit, or a wait and a lease with a unit.
             Object[] arguments =
                     switch (method.getParameterCount()) {
                         case 0 -> new Object[0];
@@ -157,7 +162,9 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
             boolean defersInterrupt = !isInterruptible() && Thread.interrupted();
             try {
                 Object result = Proxies.forward(ours, method, arguments);
-                return !isTry || result instanceof Long || Boolean.TRUE.equals(result);
+                if (!isTry) return true;
+                boolean isToken = result instanceof Long;
+                return isToken || Boolean.TRUE.equals(result);
             } finally {
                 if (defersInterrupt) Thread.currentThread().interrupt();
             }
@@ -184,6 +191,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
             }
         }
 
+        /** Returns what the method returns without the lock: false, or no token. */
         @Nullable
         Object refusal() {
             return method.getReturnType() == boolean.class ? false : null;
@@ -193,6 +201,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
             return restMs() > 0;
         }
 
+        /** InterruptedException is the only exception that these methods declare. */
         private boolean isInterruptible() {
             return method.getExceptionTypes().length > 0;
         }
