@@ -10,7 +10,8 @@ final class Downgrade {
     /** Completes when the latest LOCK.CHANGE has its outcome. */
     private volatile CompletableFuture<@Nullable Void> outcome = CompletableFuture.completedFuture(null);
 
-    private boolean isOpen;
+    /** Stays true through all repeats of the command. Only the loop uses it. */
+    private boolean isUndecided;
 
     Downgrade(Lease lease) {
         this.lease = lease;
@@ -25,8 +26,8 @@ final class Downgrade {
     }
 
     /** While the outcome is unknown, the old token may be dead, so a refusal of that token is no loss. */
-    boolean isOpen() {
-        return isOpen;
+    boolean isUndecided() {
+        return isUndecided;
     }
 
     /** Whether the server has refused a token only because of a change. Waits for a change that is under way. */
@@ -40,20 +41,21 @@ final class Downgrade {
             done.complete(null);
             return;
         }
-        isOpen = true;
+        isUndecided = true;
         Request request = lease.request;
         Loop loop = request.router.loop;
         List<Object> words = request.command("CHANGE", lease.token);
         words.addAll(mode);
-        request.send(words, Master.Lane.EXTENSION, answer -> {
-            if (request.isWorthRepeating(answer)) {
+        request.send(words, Master.Lane.EXTENSION, reply -> {
+            if (request.isWorthRepeating(reply)) {
                 loop.new Timer(() -> change(mode, done)).set(Loop.now() + Request.POLL_MS);
                 return;
             }
-            isOpen = false;
-            if (answer.number() > 0) lease.token = answer.number();
-            else if (answer.is("STALE") || answer.is("WRONGTYPE")) lease.wake();
-            else loop.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", request.label(), answer.text());
+            isUndecided = false;
+            boolean isGone = reply.is("STALE") || reply.is("WRONGTYPE");
+            if (reply.number() > 0) lease.token = reply.number();
+            else if (isGone) lease.wake(); // The extension reports the loss.
+            else loop.warn("{}: stays exclusive, because LOCK.CHANGE failed: {}", request.label(), reply.text());
             done.complete(null);
         });
     }

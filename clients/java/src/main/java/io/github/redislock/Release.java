@@ -4,14 +4,14 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
-/** Ends a hold on the server: at once, or when the time of atLeast is over. */
+/** Ends a hold on the server: at once, or when the time of atLeast is over. It lives in the loop. */
 final class Release {
     /** Completes with the error that the holder must get, unless that error is a loss. */
     final CompletableFuture<@Nullable LockException> outcome = new CompletableFuture<>();
 
     private final Lease lease;
     private final Request request;
-    /** The end of atLeast. */
+    /** The end of atLeast, or 0. */
     private double keepUntil;
     /** Whether a failure is in the log already, or does not matter because the lock is lost. */
     private boolean isQuiet;
@@ -35,9 +35,9 @@ final class Release {
      * Makes the server keep the lock for this time, from any thread. Retries after temporary failures until the lock is
      * lost.
      */
-    CompletableFuture<Answer> keepFor(long ms) {
+    CompletableFuture<Reply> keepFor(long ms) {
         double until = Loop.now() + ms;
-        var done = new CompletableFuture<Answer>();
+        var done = new CompletableFuture<Reply>();
         request.router.loop.run(() -> keep(until, done));
         return done;
     }
@@ -49,39 +49,48 @@ final class Release {
             finish(null);
             return;
         }
-        request.isInDoubt |= lease.downgrade.isOpen();
+        // LOCK.CHANGE may have replaced the token, and CANCEL needs none.
+        request.mayStillRun |= lease.downgrade.isUndecided();
         isQuiet = isLost;
-        request.end(this::lastCommand, this::onFailure, answer -> {
-            boolean isGone = answer.is("WRONGTYPE") || Long.valueOf(0).equals(answer.value());
-            if (isGone && !lease.downgrade.isOpen()) lease.loss.report(Loss.GONE, null);
-            if (answer.number() == 1 && !keeps) request.freeKeys();
-            boolean hasFailed = answer.failed() && !isGone && !isLost;
-            // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
-            finish(hasFailed && keeps && answer.isRefusal() ? answer.explain(request.label()) : null);
-        });
+        request.end(this::lastCommand, this::onFailure, reply -> onEnded(reply, keeps, isLost));
     }
 
-    void onFailure(Answer answer, boolean isRepeated) {
-        if (isQuiet || answer.is("WRONGTYPE")) return;
+    private void onEnded(Reply reply, boolean keeps, boolean isLost) {
+        // The method `number` would also return 0 for a reply without a value, which is no loss.
+        boolean isGone = reply.is("WRONGTYPE") || Long.valueOf(0).equals(reply.value());
+        if (isGone && !lease.downgrade.isUndecided()) lease.loss.report(Loss.GONE, null);
+        if (reply.number() == 1 && !keeps) request.freeKeys();
+        // The work was protected, and the lock ends with its lease. Only the promise of atLeast can be broken.
+        boolean isRefused = reply.isRefusal() && !isGone && !isLost;
+        finish(isRefused && keeps ? reply.explain(request.label()) : null);
+    }
+
+    void onFailure(Reply reply, boolean isRepeated) {
+        if (isQuiet || reply.is("WRONGTYPE")) return;
         isQuiet = true;
         String next = isRepeated ? "is repeated until the lease ends" : "the lock can stay until its lease ends";
-        request.router.loop.warn("{}: the release has failed, and {}: {}", request.label(), next, answer.text());
+        request.router.loop.warn("{}: the release has failed, and {}: {}", request.label(), next, reply.text());
     }
 
     private List<Object> lastCommand() {
         long rest = keptMs();
         if (rest > 0) return request.command("EXTEND", rest, "EXACT", "TOKEN", lease.token);
-        return request.isInDoubt ? request.cancellation() : request.command("RELEASE", "TOKEN", lease.token);
+        if (request.mayStillRun) return request.cancellation();
+        return request.command("RELEASE", "TOKEN", lease.token);
     }
 
     /** The command has no token, because LOCK.CHANGE can replace the token. */
-    private void keep(double until, CompletableFuture<Answer> done) {
+    private void keep(double until, CompletableFuture<Reply> done) {
         long rest = (long) Math.max(1, Math.ceil(until - Loop.now()));
         request.onLeaseAsked(rest);
-        request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, answer -> {
-            if (answer.number() == 1) keepUntil = Math.max(keepUntil, until);
-            if (!request.isWorthRepeating(answer) || !lease.isHeld()) done.complete(answer);
-            else request.router.loop.new Timer(() -> keep(until, done)).set(Loop.now() + Request.POLL_MS);
+        request.send(request.command("EXTEND", rest), Master.Lane.EXTENSION, reply -> {
+            if (reply.number() == 1) keepUntil = Math.max(keepUntil, until);
+            if (request.isWorthRepeating(reply) && lease.isHeld()) {
+                var retry = request.router.loop.new Timer(() -> keep(until, done));
+                retry.set(Loop.now() + Request.POLL_MS);
+            } else {
+                done.complete(reply);
+            }
         });
     }
 

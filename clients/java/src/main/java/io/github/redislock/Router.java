@@ -11,19 +11,22 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
 
-/** Leads the commands of one Locks to the master that has their keys. */
+/** Leads the commands of one Locks to the master that has their keys. It lives in the loop. */
 final class Router {
     static final String CLOSED = "this Locks is closed";
+    /** Takes the place of a slot outside a cluster, and for a channel that belongs to no slot. */
+    static final int NO_SLOT = -1;
 
     private static final String IN_CLUSTER =
             "ERR this server is part of a cluster: use Locks.connectCluster or a RedisClusterClient";
-    private static final Pattern REDIRECTION = Pattern.compile("(MOVED|ASK) \\d+ (\\S*):(\\d+)");
+    private static final Pattern REDIRECTION = Pattern.compile("(?<kind>MOVED|ASK) \\d+ (?<host>\\S*):(?<port>\\d+)");
     private static final int MAX_REDIRECTIONS = 5;
 
-    /** Sends a command to one master. It is called again after a redirection. */
+    /** Sends a command to one master. It is called again after a redirection, with `asking` if that was ASK. */
     interface Sender {
-        void send(Master master, boolean asking, Consumer<Answer> then);
+        void send(Master master, boolean asking, Consumer<Reply> then);
     }
 
     final Loop loop = new Loop();
@@ -32,12 +35,12 @@ final class Router {
     final Driver driver;
     private final Topology topology;
     private final Map<String, Master> masters = new HashMap<>();
-    private final Blocking.Quota quota = new Blocking.Quota();
+    private final Blockers.Quota quota = new Blockers.Quota();
 
-    /** Whether the address has proved to be right. */
+    /** Whether the address has proved to be right. A failed connection is then an outage, and worth a wait. */
     private boolean hasReached;
 
-    private boolean hasAnswered;
+    private boolean hasReplied;
     private boolean isClosed;
 
     Router(Driver driver) {
@@ -45,9 +48,9 @@ final class Router {
         this.topology = driver.topologyOf(this);
     }
 
-    /** Returns the slot of a key, or -1 outside a cluster. */
+    /** Returns the slot of a key, or NO_SLOT outside a cluster. */
     int slotOf(String key) {
-        return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : -1;
+        return driver.isCluster() ? SlotHash.getSlot(key.getBytes(UTF_8)) : NO_SLOT;
     }
 
     /** Whether no command can succeed any more. */
@@ -55,17 +58,19 @@ final class Router {
         return isClosed || driver.isShutDown();
     }
 
-    /** Whether a repeated request may succeed. Before the first answer, only a timeout says nothing of the address. */
-    boolean isTemporary(Answer answer) {
-        if (answer.isRefusal()) return answer.isPassingRefusal();
-        return (hasReached || answer.isTimeout()) && !isClosed();
+    /** Whether a repeated request may succeed. Before the first reply, only a timeout says nothing of the address. */
+    boolean isTemporary(Reply reply) {
+        if (reply.isRefusal()) return reply.isPassingRefusal();
+        boolean addressMayBeRight = hasReached || reply.isTimeout();
+        return addressMayBeRight && !isClosed();
     }
 
-    /** Whether any master has answered a command. */
-    boolean hasAnswered() {
-        return hasAnswered;
+    /** Whether any master has replied to a command. */
+    boolean hasReplied() {
+        return hasReplied;
     }
 
+    /** Whether nothing suggests that another server has replaced this master. */
     boolean isSound(String address) {
         Master master = masters.get(address);
         return master == null || !master.isSuspect;
@@ -76,32 +81,33 @@ final class Router {
     }
 
     /** Opens the connections to one master, from any thread. */
-    CompletableFuture<Answer> warmUp() {
-        var answer = new CompletableFuture<Answer>();
+    CompletableFuture<Reply> warmUp() {
+        var reply = new CompletableFuture<Reply>();
         List<String> ping = List.of("PING");
         Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.REQUEST, first -> {
+            // A user who may not send PING has still got a working connection.
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
         });
-        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, answer::complete));
-        return answer;
+        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, reply::complete));
+        return reply;
     }
 
     /** Sends a command once, from any thread. */
-    CompletableFuture<Answer> ask(String key, List<?> words) {
-        var answer = new CompletableFuture<Answer>();
-        loop.run(() -> send(slotOf(key), words, Master.Lane.COMMAND, answer::complete));
-        return answer;
+    CompletableFuture<Reply> ask(String key, List<?> words) {
+        var reply = new CompletableFuture<Reply>();
+        loop.run(() -> send(slotOf(key), words, Master.Lane.COMMAND, reply::complete));
+        return reply;
     }
 
-    void send(int slot, List<?> words, Master.Lane lane, Consumer<Answer> then) {
+    void send(int slot, List<?> words, Master.Lane lane, Consumer<Reply> then) {
         call(slot, lane, (master, asking, next) -> master.send(words, asking, lane, next), then);
     }
 
     /** Finds the master, sends a command, and follows the redirections of a cluster. */
-    void call(int slot, Master.Lane lane, Sender sender, Consumer<Answer> then) {
+    void call(int slot, Master.Lane lane, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Answer.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
         }
         topology.prepare(lane, found -> {
@@ -118,7 +124,7 @@ final class Router {
     /** The sentinels name another master. A grant that is still on its way from the former master must not be used. */
     void leaveMasters() {
         hasReached |= !masters.isEmpty();
-        for (Master master : masters.values()) master.close(Answer.failure("the sentinels name another master"));
+        for (Master master : masters.values()) master.close(Reply.failure("the sentinels name another master"));
         masters.clear();
         for (Listeners.Listener listener : listeners.all()) {
             if (listener.request().hasMaster()) listener.wake();
@@ -131,7 +137,7 @@ final class Router {
         loop.run(() -> {
             isClosed = true;
             topology.close();
-            for (Master master : masters.values()) master.close(Answer.failure(CLOSED));
+            for (Master master : masters.values()) master.close(Reply.failure(CLOSED));
             done.complete(true);
         });
         Loop.await(done, Request.RELEASE_MS);
@@ -139,31 +145,50 @@ final class Router {
         loop.flushLog();
     }
 
-    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Answer> then) {
+    /** Sends the command to this address. It has been at `hops` other addresses before. */
+    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Answer.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
         }
-        sender.send(masterAt(address), asking, answer -> {
-            hasAnswered |= !answer.failed() || answer.isRefusal();
-            hasReached |= hasAnswered;
-            Matcher redirection = answer.isRefusal() ? REDIRECTION.matcher(answer.text()) : null;
-            String other = answer.wasSent() || hops > 0 || isClosed ? address : topology.alternativeTo(address, slot);
+        sender.send(masterAt(address), asking, reply -> {
+            hasReplied |= reply.isFromServer();
+            hasReached |= hasReplied;
+
+            // A command that was never sent cannot run twice, so it may try one other server.
+            boolean mayTryOther = !reply.wasSent() && hops == 0 && !isClosed;
+            String other = mayTryOther ? topology.alternativeTo(address, slot) : address;
             if (!other.equals(address)) {
                 follow(slot, other, 1, false, sender, then);
-            } else if (redirection == null || !redirection.matches() || hops == MAX_REDIRECTIONS) {
-                if (!answer.failed()) topology.onAnswer(slot, address, hops > 0 && !asking);
-                then.accept(answer);
-            } else if (slot < 0) {
-                then.accept(new Answer(null, new RedisCommandExecutionException(IN_CLUSTER)));
+                return;
+            }
+
+            Matcher redirection = redirectionIn(reply);
+            if (redirection == null || hops == MAX_REDIRECTIONS) {
+                boolean wasMoved = hops > 0 && !asking; // ASK holds for only one command.
+                if (!reply.failed()) topology.onReply(slot, address, wasMoved);
+                then.accept(reply);
+            } else if (slot == NO_SLOT) {
+                then.accept(new Reply(null, new RedisCommandExecutionException(IN_CLUSTER)));
             } else {
                 topology.onRedirection();
-                String host = redirection.group(2);
-                String next = (host.isEmpty() ? address.substring(0, address.lastIndexOf(':')) : host) + ":"
-                        + redirection.group(3);
-                follow(slot, next, hops + 1, redirection.group(1).equals("ASK"), sender, then);
+                boolean isAsk = redirection.group("kind").equals("ASK");
+                follow(slot, targetOf(redirection, address), hops + 1, isAsk, sender, then);
             }
         });
+    }
+
+    private static @Nullable Matcher redirectionIn(Reply reply) {
+        if (!reply.isRefusal()) return null;
+        Matcher redirection = REDIRECTION.matcher(reply.text());
+        return redirection.matches() ? redirection : null;
+    }
+
+    /** A redirection without a host means the host of the node that has sent it. */
+    private static String targetOf(Matcher redirection, String source) {
+        String host = redirection.group("host");
+        if (host.isEmpty()) host = source.substring(0, source.lastIndexOf(':'));
+        return host + ":" + redirection.group("port");
     }
 
     private Master masterAt(String address) {

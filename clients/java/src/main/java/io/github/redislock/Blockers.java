@@ -7,13 +7,13 @@ import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The connections to one master for requests with BLOCK. Each has one request at a time. They only save time, so nobody
- * waits for one, and their failures say nothing about the master.
+ * The connections to one master for requests with BLOCK. A blocker has one request at a time. Blockers only save time,
+ * so nobody waits for one, and their failures say nothing about the master.
  */
-final class Blocking implements Pool.Events {
+final class Blockers implements Pool.Events {
     static final int MAX_CONNECTIONS = 8;
 
-    /** An answer may arrive this long after the end of a block. */
+    /** A reply may arrive this long after the end of a block. */
     private static final int GRACE_MS = 1000;
     /** The pause after a connection that did not open, as at maxclients. */
     private static final int REFUSED_MS = 5000;
@@ -29,7 +29,7 @@ final class Blocking implements Pool.Events {
     }
 
     /** Whether a waiter can have a connection. */
-    enum Offer {
+    enum Availability {
         READY,
         OPENING,
         NONE
@@ -39,9 +39,10 @@ final class Blocking implements Pool.Events {
     private final Quota quota;
     private final Pool pool;
     private final Runnable onReady;
+    /** The only blocker that can be opening. If it has closed, it decides when the next one may open. */
     private @Nullable Connection newest;
 
-    Blocking(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
+    Blockers(Loop loop, Quota quota, Function<Pool, Connection> open, Runnable onReady) {
         this.loop = loop;
         this.quota = quota;
         this.pool = new Pool(open, this);
@@ -49,30 +50,31 @@ final class Blocking implements Pool.Events {
     }
 
     /** Begins to open a connection if none is free. Only one opens at a time. */
-    Offer offer() {
-        if (pool.anyFree() != null) return Offer.READY;
-        if (newest != null && !newest.hasOpened() && !newest.isClosed()) return Offer.OPENING;
-        if (Loop.now() < nextOpening() || !quota.hasRoom()) return Offer.NONE;
+    Availability find() {
+        if (pool.anyFree() != null) return Availability.READY;
+        boolean isOpening = newest != null && !newest.hasOpened() && !newest.isClosed();
+        if (isOpening) return Availability.OPENING;
+        if (Loop.now() < nextOpening() || !quota.hasRoom()) return Availability.NONE;
         newest = pool.add();
         quota.connections.add(newest);
-        return Offer.OPENING;
+        return Availability.OPENING;
     }
 
-    /** Returns false if no connection is free. Otherwise an answer follows, at the latest a second after the block. */
-    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Answer> then) {
+    /** Returns false if no connection is free. Otherwise a reply follows, at the latest a second after the block. */
+    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Reply> then) {
         Connection connection = pool.anyFree();
         if (connection == null) return false;
         var silence = loop.new Timer(connection::setAside);
         silence.set(Loop.now() + blockMs + GRACE_MS);
-        connection.send(Connection.command(words), answer -> {
+        connection.send(Connection.command(words), reply -> {
             silence.set(Loop.NEVER);
-            then.accept(connection, answer);
+            then.accept(connection, reply);
         });
         return true;
     }
 
-    void dropAside(Connection answering) {
-        pool.dropAside(answering);
+    void dropAside(Connection replying) {
+        pool.dropAside(replying);
     }
 
     /** At the limit, an idle connection makes room for one to another master. */
@@ -88,6 +90,7 @@ final class Blocking implements Pool.Events {
 
     private double nextOpening() {
         if (newest == null || !newest.isClosed()) return 0;
-        return newest.since + (newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS);
+        int pauseMs = newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS;
+        return newest.since + pauseMs;
     }
 }
