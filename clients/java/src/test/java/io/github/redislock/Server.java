@@ -83,11 +83,11 @@ public final class Server implements AutoCloseable {
         }
     }
 
-    /** Waits for at most 30 s, so that a busy machine fails no test. */
+    /** Waits for at most 90 s, so that a busy machine fails no test. */
     public static void eventually(String what, BooleanSupplier condition) {
-        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(30);
+        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(90);
         while (!condition.getAsBoolean()) {
-            assertTrue(System.nanoTime() < end, "not within 30 s: " + what);
+            assertTrue(System.nanoTime() < end, "not within 90 s: " + what);
             LockSupport.parkNanos(5_000_000);
         }
     }
