@@ -16,8 +16,8 @@ export class Aside {
     this.since.delete(connection);
   }
 
-  /** The server has answered a command of this time, so the open connections that were silent before are dead. */
-  onAnswer(asked: number): void {
+  /** The server has replied to a command of this time, so the open connections that were silent before are dead. */
+  onReply(asked: number): void {
     if (this.since.size === 0) return;
     afterReading(() => {
       for (const [connection, since] of this.since) if (connection.isOpen && since <= asked) connection.close();

@@ -110,8 +110,8 @@ export function endInThread(requests: ExitRequest[]): void {
     const end = now() + ms;
     for (const { steps } of threads) Atomics.wait(steps, 0, step, end - now());
   }
-  const unanswered = threads.filter(({ steps }) => Atomics.load(steps, 0) < 2).flatMap(({ own }) => own);
-  for (const { label } of unanswered.filter((request) => request.logsRelease && request.endCommand())) {
+  const unfinished = threads.filter(({ steps }) => Atomics.load(steps, 0) < 2).flatMap(({ own }) => own);
+  for (const { label } of unfinished.filter((request) => request.logsRelease && request.endCommand())) {
     console.error(`redis-lock: ${label}: the release at the exit got no answer, so the lock may stay until its lease expires`);
   }
 }

@@ -12,7 +12,7 @@ interface Entry {
   until: number;
 }
 
-/** Answers the commands of the package as a server would. */
+/** Replies to the commands of the package as a server would. */
 class MemoryServer implements Driver {
   readonly prefix = '';
   readonly watchers = new Set<() => void>();
@@ -53,7 +53,7 @@ class MemoryServer implements Driver {
   }
 
   private run(command: Command): unknown {
-    const reply = this.answer(command.map(String));
+    const reply = this.replyTo(command.map(String));
     this.awaitExpiry();
     return reply;
   }
@@ -62,7 +62,7 @@ class MemoryServer implements Driver {
     return this.entries.filter((other) => other.keys.some((key) => keys.includes(key)));
   }
 
-  private answer([name = '', ...args]: string[]): unknown {
+  private replyTo([name = '', ...args]: string[]): unknown {
     this.expire();
     if (name === 'ping') return 'PONG';
     if (name === 'LOCK.GUARD') {

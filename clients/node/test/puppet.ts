@@ -21,9 +21,9 @@ function say(...words: (string | number)[]): void {
 class Wire implements Transport {
   readonly channels = new Map<string, (text: string) => void>();
   private readonly number = wires.push(this) - 1;
-  private readonly unanswered: { resolve: (reply: unknown) => void; reject: (error: Error) => void }[] = [];
+  private readonly pending: { resolve: (reply: unknown) => void; reject: (error: Error) => void }[] = [];
   private onBreak?: (error: Error) => void;
-  /** Settles with the latest command, because a connection answers in order. */
+  /** Settles with the latest command, because a connection replies in order. */
   private latest: Promise<unknown> = Promise.resolve();
 
   constructor(private readonly isDeaf: boolean) {}
@@ -36,7 +36,7 @@ class Wire implements Transport {
   send(command: Command): Promise<unknown> {
     if (!command[0].startsWith('LOCK.')) return Promise.allSettled([this.latest]).then(() => 'PONG');
     say('send', this.number, command.join(' '));
-    this.latest = new Promise((resolve, reject) => this.unanswered.push({ resolve, reject }));
+    this.latest = new Promise((resolve, reject) => this.pending.push({ resolve, reject }));
     return this.latest;
   }
 
@@ -49,11 +49,11 @@ class Wire implements Transport {
   close(): void {
     say('closed', this.number);
     this.channels.clear();
-    for (const { reject } of this.unanswered.splice(0)) reject(new Error('the connection has closed'));
+    for (const { reject } of this.pending.splice(0)) reject(new Error('the connection has closed'));
   }
 
   reply(text: string): void {
-    const command = this.unanswered.shift();
+    const command = this.pending.shift();
     if (text === 'nil') command?.resolve(null);
     else if (/^\d+$/.test(text)) command?.resolve(Number(text));
     else command?.reject(new Error(text));
