@@ -2,7 +2,7 @@
 // would go on without its lock. So a thread sends the commands while the main thread stands still.
 
 import { Worker } from 'node:worker_threads';
-import type { Address, Command } from './drivers/driver';
+import type { Endpoint, Command } from './drivers/driver';
 import { textOf } from './errors';
 import { now, RELEASE_MS } from './time';
 
@@ -12,7 +12,7 @@ const START_MS = 3000;
 const OUR_THREADS = Symbol.for('redis-lock-client.threads');
 
 interface ExitRouter {
-  endpoints(): Address[];
+  endpoints(): Endpoint[];
   openingMs(): number;
 }
 
@@ -57,7 +57,7 @@ function withoutWaits(commands: Command[]): Command[] {
   });
 }
 
-function batchFor({ socket, tls, username, password, db }: Address, commands: Command[]): object {
+function batchFor({ socket, tls, username, password, db }: Endpoint, commands: Command[]): object {
   const login: Command[] = [];
   if (username || password) login.push(['AUTH', username || 'default', password ?? '']);
   if (db) login.push(['SELECT', String(db)]);
@@ -91,7 +91,7 @@ function startThread(router: ExitRouter, requests: ExitRequest[]): Int32Array | 
     const commands = commandsOf(followsForeignThread(thread) ? requests.filter(({ isWorking }) => !isWorking) : requests);
     if (commands.length === 0) return;
     // Each master of a cluster gets all commands, and refuses those for the slots of others.
-    thread.postMessage(endpoints.map((address) => batchFor(address, withoutWaits(commands))));
+    thread.postMessage(endpoints.map((endpoint) => batchFor(endpoint, withoutWaits(commands))));
     return steps;
   } catch (error) {
     console.error(`redis-lock: the locks of this process stay until their leases expire: ${textOf(error)}`);
