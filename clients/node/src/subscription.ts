@@ -5,17 +5,26 @@ import { type Listeners, NEXT } from './listeners';
 import { uniqueName } from './owner';
 import { inBackground, now, Silence, Timer } from './time';
 
+const SLOTS = 16384;
 const RECONNECT_MS = 25;
 /** A new subscription drops the shard channels if about this many are unused. SUNSUBSCRIBE confuses ioredis 5. */
 const SPARE_CHANNELS = 256;
 
+/** The key of the plain channel, which has no slot. */
+const PLAIN = undefined;
+
+/** For each slot, the lowest number up to `lastTag` that hashes to it, or 0. Only a cluster needs this table. */
 let tags: Uint32Array | undefined;
 let lastTag = 0;
 
 /** Finds a number whose digits hash to this slot. Not every key can be a hash tag. */
 function tagOf(slot: number): number {
-  tags ??= new Uint32Array(16384);
-  while (!tags[slot]) tags[slotOf(String(++lastTag))] ||= lastTag;
+  tags ??= new Uint32Array(SLOTS);
+  while (!tags[slot]) {
+    lastTag++;
+    const itsSlot = slotOf(String(lastTag));
+    if (!tags[itsSlot]) tags[itsSlot] = lastTag;
+  }
   return tags[slot];
 }
 
@@ -25,9 +34,11 @@ const isForbidden = (error: unknown): boolean => /^(NOPERM|ERR unknown command) 
 export class Subscription {
   connection?: Connection;
   private readonly channel = uniqueName('grants') + NEXT;
-  /** Whether the server has confirmed the channel of a slot. The plain channel has no slot. */
-  private readonly confirmed = new Map<number | undefined, boolean>();
-  private readonly retry = new Timer(() => this.listeners.at(this.address).length > 0 && this.listen());
+  /** The channels of the current connection, by slot. Only a confirmed one is sure to get each message. */
+  private readonly channels = new Map<number | typeof PLAIN, 'requested' | 'confirmed'>();
+  private readonly retry = new Timer(() => {
+    if (this.listeners.at(this.address).length > 0) this.listen();
+  });
 
   constructor(
     private readonly address: string,
@@ -43,14 +54,15 @@ export class Subscription {
   listen(): void {
     if (this.connection || this.listeners.lacksChannels) return;
     this.connection = this.open();
-    if (this.connection) this.subscribe(this.connection, undefined);
+    if (this.connection) this.subscribe(this.connection, PLAIN);
   }
 
   /** Whether a waiter need not poll. Subscribes to the channel of its slot if that is missing. */
   hearsGrants(slot: number | undefined): boolean {
-    if (!this.connection || !this.confirmed.get(undefined) || this.listeners.lacksChannels) return false;
-    if (!this.confirmed.has(slot) && !this.listeners.lacksShardChannels) this.subscribe(this.connection, slot);
-    return this.confirmed.get(slot) === true;
+    if (this.listeners.lacksChannels) return false;
+    if (!this.connection || !this.isConfirmed(PLAIN)) return false;
+    if (!this.channels.has(slot) && !this.listeners.lacksShardChannels) this.subscribe(this.connection, slot);
+    return this.isConfirmed(slot);
   }
 
   /** Takes a connection back that was set aside, unless another one is open. */
@@ -58,40 +70,55 @@ export class Subscription {
     if (this.connection?.isOpen) return false;
     this.connection?.setAside();
     this.connection = connection;
-    this.subscribe(connection, undefined);
+    this.subscribe(connection, PLAIN);
     return true;
   }
 
   onEnd(): void {
-    if (this.confirmed.get(undefined)) this.wake(); // The master may have gone, or a slot may have moved.
+    if (this.isConfirmed(PLAIN)) this.wake(PLAIN); // The master may have gone, or a slot may have moved.
     this.connection = undefined;
-    this.confirmed.clear();
+    this.channels.clear();
     inBackground(() => this.retry.set(now() + RECONNECT_MS));
+  }
+
+  private isConfirmed(slot: number | undefined): boolean {
+    return this.channels.get(slot) === 'confirmed';
   }
 
   private subscribe(connection: Connection, slot: number | undefined): void {
     const { listeners } = this;
-    if (this.confirmed.size > SPARE_CHANNELS + 2 * listeners.all.size) return connection.close();
-    this.confirmed.set(slot, false);
-    const isShard = slot !== undefined;
+    const hasTooManyChannels = this.channels.size > SPARE_CHANNELS + 2 * listeners.all.size;
+    if (hasTooManyChannels) return connection.close();
+    this.channels.set(slot, 'requested');
+    const isShard = slot !== PLAIN;
     connection.use((transport) => transport.subscribe(this.channelOf(slot), isShard, listeners.onMessage)).then(
-      () => {
-        if (this.connection !== connection) return;
-        this.confirmed.set(slot, true);
-        this.wake(slot);
-      },
-      (error) => {
-        if (error instanceof Silence) return;
-        if (isForbidden(error)) listeners[isShard ? 'lacksShardChannels' : 'lacksChannels'] = true;
-        if (!isShard || !isForbidden(error)) connection.close();
-      },
+      () => this.onConfirmed(connection, slot),
+      (error) => this.onFailed(connection, isShard, error),
     );
   }
 
-  /** Wakes the listeners that may have missed a message. */
-  private wake(slot?: number): void {
+  private onConfirmed(connection: Connection, slot: number | undefined): void {
+    if (this.connection !== connection) return;
+    this.channels.set(slot, 'confirmed');
+    this.wake(slot);
+  }
+
+  private onFailed(connection: Connection, isShard: boolean, error: unknown): void {
+    // A silent connection is set aside, and may come back.
+    if (error instanceof Silence) return;
+    if (isForbidden(error) && isShard) {
+      // The connection stays, because its plain channel still reports losses.
+      this.listeners.lacksShardChannels = true;
+      return;
+    }
+    if (isForbidden(error)) this.listeners.lacksChannels = true;
+    connection.close();
+  }
+
+  /** Wakes the listeners that may have missed a message on this channel. The plain channel concerns them all. */
+  private wake(slot: number | undefined): void {
     for (const listener of this.listeners.at(this.address)) {
-      if (slot === undefined || listener.slot === slot) listener.wake();
+      if (slot === PLAIN || listener.slot === slot) listener.wake();
     }
   }
 }
