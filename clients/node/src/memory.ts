@@ -1,15 +1,25 @@
-import type { Command, Transport, Driver } from './drivers/driver';
+// Locks for unit tests. Only the server is replaced, so a test runs the package's own waits and leases.
+
+import type { Command, Driver, Transport } from './drivers/driver';
 import { DriverLocks } from './locks';
 import type { Options } from './options';
-import { ignore, now, Timer } from './time';
+import { ignore, NEVER, now, Timer } from './time';
 
 /** A hold, or a position in the queue if it has no token. */
 interface Entry {
   keys: string[];
   owner: string;
+  /** The most holders that this entry accepts, with itself. */
   limit: number;
   token: number | null;
+  /** The end of the lease. A position does not expire. */
   until: number;
+}
+
+/** The package puts the mode before the other options. */
+function limitOf([mode, count]: string[]): number {
+  if (mode === 'SHARED') return Infinity;
+  return mode === 'LIMIT' ? Number(count) : 1;
 }
 
 /** Replies to the commands of the package as a server would. */
@@ -26,7 +36,11 @@ class MemoryServer implements Driver {
   isClosed = (): boolean => false;
 
   duplicate(): Promise<Transport> {
-    const subscribe: Transport['subscribe'] = (_, __, onMessage) => Promise.resolve((this.notify = onMessage));
+    const subscribe: Transport['subscribe'] = (_channel, _isShard, onMessage) => {
+      this.notify = onMessage;
+      return Promise.resolve();
+    };
+    // As with a real server, nothing happens before `send` has returned, and an error is a rejection.
     const send = (command: Command) => Promise.resolve().then(() => this.run(command));
     return Promise.resolve({ send, subscribe, open: () => Promise.resolve(), close: ignore });
   }
@@ -37,18 +51,23 @@ class MemoryServer implements Driver {
 
   remove(entry: Entry): void {
     this.entries = this.entries.filter((other) => other !== entry);
-    for (const rival of this.rivalsOf(entry)) if (!rival.token) this.notify(rival.owner);
+    // There is no hand-over: the waiters ask again, and their order decides.
+    for (const rival of this.rivalsOf(entry)) {
+      if (!rival.token) this.notify(rival.owner);
+    }
   }
 
   expire(): void {
-    for (const entry of this.entries) if (entry.until <= now()) this.remove(entry);
+    for (const entry of this.entries) {
+      if (entry.until <= now()) this.remove(entry);
+    }
     this.awaitExpiry();
   }
 
   /** Waiters must hear of a lease that ends while nobody sends a command. */
   private awaitExpiry(): void {
-    const first = this.entries.reduce((earliest, { until }) => Math.min(earliest, until), Infinity);
-    if (first === Infinity) this.expiry.stop();
+    const first = this.entries.reduce((earliest, { until }) => Math.min(earliest, until), NEVER);
+    if (first === NEVER) this.expiry.stop();
     else this.expiry.set(first);
   }
 
@@ -58,6 +77,7 @@ class MemoryServer implements Driver {
     return reply;
   }
 
+  /** The entries that share a key with this one. That includes the entry itself, unless it is removed. */
   private rivalsOf({ keys }: Entry): Entry[] {
     return this.entries.filter((other) => other.keys.some((key) => keys.includes(key)));
   }
@@ -65,37 +85,47 @@ class MemoryServer implements Driver {
   private replyTo([name = '', ...args]: string[]): unknown {
     this.expire();
     if (name === 'ping') return 'PONG';
-    if (name === 'LOCK.GUARD') {
-      if (!this.holderOf(String(args[0]), Number(args[1]))) throw new Error('STALE the token is not live');
-      this.writes.push(args.slice(2));
-      return 'OK';
-    }
-    const keys = args.splice(0, name.startsWith('LOCK.M') ? Number(args.shift()) : 1);
-    const [owner = '', ttl, ...options] = args;
+    if (name === 'LOCK.GUARD') return this.guard(args);
+    // LOCK.MACQUIRE and its like begin with the number of keys.
+    const keyCount = name.startsWith('LOCK.M') ? Number(args.shift()) : 1;
+    const keys = args.slice(0, keyCount);
+    const [owner = '', ttl, ...options] = args.slice(keyCount);
     const until = now() + Number(ttl);
-    const entry = this.entries.find((other) => other.owner === owner && other.keys[0] === keys[0]);
+    const known = this.entries.find((entry) => entry.owner === owner && entry.keys[0] === keys[0]);
     if (name.endsWith('ACQUIRE')) {
-      const limit = options[0] === 'SHARED' ? Infinity : options[0] === 'LIMIT' ? Number(options[1]) : 1;
-      const request = entry ?? { keys, owner, limit, token: null, until: Infinity };
-      if (!this.acquire(request, until) && !entry && !options.includes('QUEUE')) this.remove(request);
-      return request.token;
+      const entry = known ?? { keys, owner, limit: limitOf(options), token: null, until: NEVER };
+      if (!known) this.entries.push(entry);
+      this.grantIfRoom(entry, until);
+      const keepsPosition = known !== undefined || options.includes('QUEUE');
+      if (!entry.token && !keepsPosition) this.remove(entry);
+      return entry.token;
     }
-    if (entry && name.endsWith('RELEASE')) this.remove(entry);
-    else if (entry) entry.until = options[0] === 'EXACT' ? until : Math.max(until, entry.until);
-    return entry?.token ? 1 : 0;
+    if (!known) return 0;
+    if (name.endsWith('RELEASE')) this.remove(known);
+    else if (options[0] === 'EXACT') known.until = until;
+    else known.until = Math.max(until, known.until);
+    return known.token ? 1 : 0;
   }
 
-  private acquire(entry: Entry, until: number): number | null {
-    if (!this.entries.includes(entry)) this.entries.push(entry);
+  private guard([key = '', token, ...write]: string[]): string {
+    if (!this.holderOf(key, Number(token))) throw new Error('STALE the token is not live');
+    this.writes.push(write);
+    return 'OK';
+  }
+
+  /** Earlier waiters count as holders do, so that nobody overtakes them. */
+  private grantIfRoom(entry: Entry, until: number): void {
     const rivals = this.rivalsOf(entry);
     const ahead = rivals.slice(0, rivals.indexOf(entry));
     const hasRoom = (key: string) => {
       const users = [...ahead.filter(({ keys }) => keys.includes(key)), entry];
       return users.every(({ limit }) => limit >= users.length);
     };
-    if (entry.keys.every(hasRoom)) entry.token ??= ++this.lastToken;
+    if (!entry.token && entry.keys.every(hasRoom)) {
+      this.lastToken++;
+      entry.token = this.lastToken;
+    }
     if (entry.token) entry.until = until;
-    return entry.token;
   }
 }
 
