@@ -11,6 +11,7 @@ export class Blockers {
   private readonly connections = new Set<Connection>();
   /** A server at maxclients can accept a connection before it ends it. So only a reply shows that there was room. */
   private readonly unproven = new Set<Connection>();
+  /** No connection opens before this time. */
   private nextOpening = 0;
 
   /** `ofAllMasters` has the blockers of the whole `Locks`. */
@@ -45,7 +46,9 @@ export class Blockers {
   }
 
   onClose(connection: Connection): void {
-    if (this.unproven.delete(connection) && connection.hasFailed) this.nextOpening = now() + REFUSED_MS;
+    const wasRefused = connection.hasFailed && this.unproven.has(connection);
+    if (wasRefused) this.nextOpening = now() + REFUSED_MS;
+    this.unproven.delete(connection);
     this.connections.delete(connection);
     this.ofAllMasters.delete(connection);
   }
