@@ -1,12 +1,17 @@
+// The names under which the server knows requests.
+
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 
 let host: string | undefined;
 
+/** The host, the process and `name` are for people who read LOCK.INFO. The random part makes the result unique. */
 export function uniqueName(name: string): string {
   host ??= hostname().slice(0, 100);
-  const random = randomUUID(); // Node makes these in batches. Both ends are random.
-  return `${host}:${process.pid}:${name.slice(0, 100)}:${random.slice(0, 8)}${random.slice(-8)}`;
+  // A UUID is cheap, because Node makes them in batches. Its middle has fixed digits, but both ends are random.
+  const uuid = randomUUID();
+  const random = uuid.slice(0, 8) + uuid.slice(-8);
+  return `${host}:${process.pid}:${name.slice(0, 100)}:${random}`;
 }
 
 /** The name that a lock and its nested locks share. */
@@ -18,8 +23,8 @@ export interface Owner {
 
 /** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
 export function ownerFor(keys: readonly string[], name: string, enclosing: Owner | undefined): Owner {
-  const usable = enclosing && !keys.some((key) => enclosing.keys.has(key));
-  const owner = usable ? enclosing : { name: uniqueName(name), keys: new Set<string>() };
+  const canShare = enclosing && !keys.some((key) => enclosing.keys.has(key));
+  const owner = canShare ? enclosing : { name: uniqueName(name), keys: new Set<string>() };
   for (const key of keys) owner.keys.add(key);
   return owner;
 }
