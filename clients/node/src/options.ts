@@ -1,3 +1,5 @@
+// The options and keys of a request. They are checked at run time, because callers in JavaScript have no compiler.
+
 import { parse } from 'node:path';
 import { inspect } from 'node:util';
 
@@ -28,10 +30,24 @@ export interface Options {
   handleSignals?: boolean | undefined;
 }
 
-export type Settings = Options & Record<'ttl' | 'wait' | 'cooldown' | 'atLeast' | 'atMost', number> & { name: string };
+/** Checked options, with their defaults. */
+export interface Settings extends Options {
+  ttl: number;
+  wait: number;
+  cooldown: number;
+  name: string;
+  atLeast: number;
+  atMost: number;
+}
 
-const { name } = parse(process.argv[1] ?? 'node');
-export const DEFAULTS: Settings = { ttl: 30_000, wait: Infinity, cooldown: 0, name, atLeast: 0, atMost: Infinity };
+export const DEFAULTS: Settings = {
+  ttl: 30_000,
+  wait: Infinity,
+  cooldown: 0,
+  name: parse(process.argv[1] ?? 'node').name,
+  atLeast: 0,
+  atMost: Infinity,
+};
 
 type Rule = [expected: string, accepts: (value: unknown) => boolean];
 
@@ -78,10 +94,12 @@ export function settingsOf(options: Options, defaults: Settings): Settings {
 
 export type KeyList = readonly [string, ...string[]];
 
+/** Checks the keys, drops repeated ones, and adds the client's prefix. */
 export function listOf(keys: Keys, prefix: string): KeyList {
   const given: readonly unknown[] = Array.isArray(keys) ? keys : [keys];
   const list = (given.length > 1 ? [...new Set(given)] : given) as string[];
-  if (list.length < 1 || list.length > 64 || list.some((key) => typeof key !== 'string')) {
+  const hasValidLength = list.length >= 1 && list.length <= 64;
+  if (!hasValidLength || list.some((key) => typeof key !== 'string')) {
     throw new TypeError('keys must be a string, or an array of 1 to 64 strings');
   }
   return list.map((key) => prefix + key) as [string, ...string[]];
