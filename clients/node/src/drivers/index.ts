@@ -1,3 +1,5 @@
+// Finds the driver for the user's client. It goes by the client's properties, because neither library is a dependency.
+
 import type { Driver } from './driver';
 import { type IoRedis, ioredisDriver } from './ioredis';
 import { type NodeRedis, nodeRedisDriver } from './node-redis';
@@ -23,7 +25,8 @@ function newDriver(client: RedisClient): Driver {
   if (typeof client?.duplicate === 'function') {
     if ('status' in client && 'isCluster' in client) return ioredisDriver(client as unknown as IoRedis);
     if ('isOpen' in client && 'destroy' in client) return nodeRedisDriver(client as unknown as NodeRedis);
-    if ('status' in client || 'isOpen' in client) {
+    const isOlderVersion = 'status' in client || 'isOpen' in client;
+    if (isOlderVersion) {
       throw new TypeError(`Locks needs version 5 or newer of ioredis or node-redis. ${FOR_TESTS}`);
     }
   }
