@@ -85,7 +85,7 @@ suite('connections', {
     const token = await server.take('k');
     const both = () => Promise.all([locks.guard('k', token, 'INCR', 'n'), locks.using('free', () => true)]);
     await both();
-    // An unanswered SUBSCRIBE would end the idle connections before their checks.
+    // A SUBSCRIBE without a reply would end the idle connections before their checks.
     await eventually('the package has subscribed', async () => (await server.redis.pubsub('CHANNELS')).length > 0);
     await both();
     for (const socket of sockets) socket.unpipe().resume();
@@ -104,7 +104,7 @@ suite('connections', {
     await write();
   },
 
-  async 'a server that has never answered'(scene) {
+  async 'a server that has never replied'(scene) {
     const { server, locks } = await scene.simple();
     await server.kill();
     await assert.rejects(locks.acquire('k'), /LockError: lock k: .*ECONNREFUSED/);
