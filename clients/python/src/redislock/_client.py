@@ -78,7 +78,7 @@ class Connector:
     def connect(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
         """Returns an open connection that blocks. Each step may take as long as the client and `limit` allow."""
         if self.is_async:
-            return _BlockingConnection(self.connect_async(address, limit, **settings))
+            return _SyncConnection(self.connect_async(address, limit, **settings))
         connection = self._make(address, {**own_settings(self._model, limit), **settings})
         self._open(connection, address)
         return connection
@@ -133,7 +133,7 @@ class PrivateLoop(asyncio.SelectorEventLoop):
         return self.run_until_complete(result) if inspect.isawaitable(result) else result
 
 
-class _BlockingConnection:
+class _SyncConnection:
     """Gives a connection for asyncio the methods of one that blocks, so that the package's threads can use it."""
 
     def __init__(self, opening: Awaitable[Any]) -> None:

@@ -1,0 +1,235 @@
+"""The connections on which the next waiters await their grants. No other command uses or awaits them."""
+
+import asyncio
+import weakref
+from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from ._client import Connector, time_limit
+from ._clock import now
+from ._connection import GLANCE, Call, Connection
+from ._errors import keeps_connection
+from ._master import Master
+from ._native import start_thread
+
+MOST_BLOCKERS = 8
+REFUSED_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
+
+Loop = asyncio.AbstractEventLoop | None  # None stands for a connection that threads use
+
+
+class Blocker:
+    """A connection for blocked requests. It counts from the beginning of its opening until it is closed."""
+
+    connection: Connection
+    lifetime: AsyncGenerator[None]  # only in a loop
+
+    def __init__(self, master: Master, loop: Loop) -> None:
+        self.master = master
+        self.loop = loop
+
+    @property
+    def is_usable(self) -> bool:
+        health = self.master.health
+        return health.allows(self.connection) and not health.suspects(self.connection)
+
+
+class BlockedCall(Call):
+    """A request with BLOCK. It is sent only once, and only on its blocker."""
+
+    def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float], blocker: Blocker) -> None:
+        super().__init__(key, words, time_left)
+        self.blocker = blocker
+
+    @property
+    def is_awaited(self) -> bool:
+        return self.time_left() > 0 and not self.blocker.master.health.voids(self.blocker.connection, self)
+
+
+class Blockers:
+    """The blockers of all masters and loops."""
+
+    def __init__(self, connector: Connector) -> None:
+        self.on_opening_ended: Callable[[], None] = lambda: None
+        self._connector = connector
+        self._unused: list[Blocker] = []
+        # The references are weak, because a signal handler can raise between taking a blocker and giving it back.
+        self._all: weakref.WeakSet[Blocker] = weakref.WeakSet()
+        self._openings: weakref.WeakValueDictionary[tuple[Master, Loop], Blocker] = weakref.WeakValueDictionary()
+        self._tasks: set[asyncio.Task[None]] = set()  # A loop has only weak references.
+        self._refused_until: dict[Master, float] = {}
+
+    def take(self, master: Master, loop: Loop) -> Blocker | None:
+        for blocker in reversed(self._unused.copy()):
+            if blocker.master is master and blocker.loop is loop and self._claim(blocker):
+                if blocker.is_usable:
+                    return blocker
+                self._close(blocker)
+        return None
+
+    def open(self, master: Master, loop: Loop) -> bool:
+        """Opens a blocker in the background, unless one is opening. Returns False if there will be none."""
+        if now() < self._refused_until.get(master, 0):
+            return False
+        blocker = Blocker(master, loop)
+        if self._openings.setdefault((master, loop), blocker) is not blocker:
+            return True
+        with suppress(RuntimeError):  # No thread can start now.
+            if self._admit(blocker):
+                if loop:
+                    self._start(self._connect_async(blocker))
+                else:
+                    start_thread(partial(self._connect, blocker))
+                return True
+        self._all.discard(blocker)
+        self._openings.pop((master, loop), None)
+        return False
+
+    def exchange(self, call: BlockedCall) -> Any:
+        blocker = call.blocker
+        raw = blocker.connection.raw
+        try:
+            if not call.is_awaited:
+                raise self._connector.silence()
+            raw.send_command(*call.begin(blocker.master.address))
+            while not raw.can_read(max(0.001, min(GLANCE, call.time_left()))):
+                if not call.is_awaited:
+                    raise self._connector.silence()
+            reply = raw.read_response()
+        except BaseException as error:
+            self._end_with(blocker, error)
+            raise
+        return self._accept(call, reply)
+
+    async def exchange_async(self, call: BlockedCall) -> Any:
+        blocker = call.blocker
+        raw = blocker.connection.raw
+        try:
+            async with time_limit(call.time_left()):
+                await raw.send_command(*call.begin(blocker.master.address))
+            while call.is_awaited:
+                with suppress(asyncio.TimeoutError):
+                    async with time_limit(min(GLANCE, call.time_left())):
+                        reply = await raw.read_response(disconnect_on_error=False)
+                    break
+            else:
+                raise self._connector.silence()
+        except BaseException as error:
+            self._end_with(blocker, error)
+            raise
+        return self._accept(call, reply)
+
+    def sweep(self) -> None:
+        """Closes the unused blockers that are outdated. Those in use close after their command."""
+        self._close_unused(lambda blocker: not blocker.is_usable)
+
+    def _accept(self, call: BlockedCall, reply: Any) -> Any:
+        blocker = call.blocker
+        blocker.connection.used_at = now()
+        self._put_back(blocker)
+        if blocker.master.health.voids(blocker.connection, call):
+            raise self._connector.silence()
+        return reply
+
+    def _end_with(self, blocker: Blocker, error: BaseException) -> None:
+        """Leaves the master's health alone, so that the extensions keep their connections."""
+        if isinstance(error, Exception) and keeps_connection(error):
+            blocker.connection.used_at = now()
+            self._put_back(blocker)
+            return
+        self._close(blocker)
+        if isinstance(error, Exception):
+            # Whatever has ended this connection has probably ended the idle ones too.
+            self._close_unused(lambda other: other.master is blocker.master and other.connection.is_idle)
+        if isinstance(error, self._connector.library.ConnectionError) and blocker.connection.used_at is None:
+            self._note_refusal(blocker)  # Without a handshake, a full server refuses the first command.
+
+    def _admit(self, blocker: Blocker) -> bool:
+        """Counts the blocker, and tells whether it is within the limit."""
+        for task in self._tasks.copy():
+            if task.get_loop().is_closed():
+                self._tasks.discard(task)
+        if len(self._all) >= MOST_BLOCKERS:  # Other masters and loops may no longer need theirs.
+            self._close_unused(lambda other: other.connection.is_idle)
+        self._all.add(blocker)
+        return len(self._all) <= MOST_BLOCKERS
+
+    def _connect(self, blocker: Blocker) -> None:
+        begun_at = now()
+        try:
+            self._adopt(blocker, self._connector.connect(blocker.master.address), begun_at)
+        except Exception:  # The waiters go on without a block.
+            self._note_refusal(blocker)
+        finally:
+            self._end_opening(blocker)
+
+    async def _connect_async(self, blocker: Blocker) -> None:
+        begun_at = now()
+        try:
+            raw = await self._connector.connect_async(blocker.master.address)
+            blocker.lifetime = self._live(blocker, raw)
+            await anext(blocker.lifetime)
+            self._adopt(blocker, raw, begun_at)
+        except Exception:  # The waiters go on without a block.
+            self._note_refusal(blocker)
+        finally:
+            self._end_opening(blocker)
+
+    async def _live(self, blocker: Blocker, raw: Any) -> AsyncGenerator[None]:
+        """Also ends the blocker at the shutdown of its loop, which closes all generators."""
+        try:
+            yield
+        finally:
+            self._claim(blocker)
+            with suppress(Exception):
+                await raw.disconnect(nowait=True)
+            self._all.discard(blocker)
+
+    def _adopt(self, blocker: Blocker, raw: Any, begun_at: float) -> None:
+        blocker.connection = Connection(raw)
+        if begun_at <= blocker.master.health.deposed_at:
+            self._close(blocker)
+        else:
+            self._put_back(blocker)
+
+    def _note_refusal(self, blocker: Blocker) -> None:
+        self._refused_until[blocker.master] = now() + REFUSED_PAUSE
+        self._all.discard(blocker)
+
+    def _end_opening(self, blocker: Blocker) -> None:
+        self._openings.pop((blocker.master, blocker.loop), None)
+        self.on_opening_ended()
+
+    def _start(self, job: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(job)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def _claim(self, blocker: Blocker) -> bool:
+        """Removes a blocker from the unused ones. Returns False if another thread has taken it."""
+        try:
+            self._unused.remove(blocker)
+        except ValueError:
+            return False
+        return True
+
+    def _put_back(self, blocker: Blocker) -> None:
+        self._unused.append(blocker)
+        if not blocker.is_usable:  # This check comes last, so that a sweep in another thread cannot miss the blocker.
+            self.sweep()
+
+    def _close_unused(self, should_close: Callable[[Blocker], bool]) -> None:
+        for blocker in self._unused.copy():
+            if should_close(blocker) and self._claim(blocker):
+                self._close(blocker)
+
+    def _close(self, blocker: Blocker) -> None:
+        if blocker.loop:
+            with suppress(RuntimeError):  # The loop is closed, so only the garbage collector can close the socket.
+                blocker.loop.call_soon_threadsafe(lambda: self._start(blocker.lifetime.aclose()))
+                return
+        else:
+            blocker.connection.raw.disconnect()
+        self._all.discard(blocker)
