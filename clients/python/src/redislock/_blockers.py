@@ -144,7 +144,7 @@ class Blockers:
             # Whatever has ended this connection has probably ended the idle ones too.
             self._close_unused(lambda other: other.master is blocker.master and other.connection.is_idle)
         if isinstance(error, self._connector.library.ConnectionError) and blocker.connection.used_at is None:
-            self._note_refusal(blocker)  # Without a handshake, a full server refuses the first command.
+            self._record_refusal(blocker)  # Without a handshake, a full server refuses the first command.
 
     def _admit(self, blocker: Blocker) -> bool:
         """Counts the blocker, and tells whether it is within the limit."""
@@ -161,7 +161,7 @@ class Blockers:
         try:
             self._adopt(blocker, self._connector.connect(blocker.master.address), begun_at)
         except Exception:  # The waiters go on without a block.
-            self._note_refusal(blocker)
+            self._record_refusal(blocker)
         finally:
             self._end_opening(blocker)
 
@@ -173,7 +173,7 @@ class Blockers:
             await anext(blocker.lifetime)
             self._adopt(blocker, raw, begun_at)
         except Exception:  # The waiters go on without a block.
-            self._note_refusal(blocker)
+            self._record_refusal(blocker)
         finally:
             self._end_opening(blocker)
 
@@ -194,7 +194,7 @@ class Blockers:
         else:
             self._put_back(blocker)
 
-    def _note_refusal(self, blocker: Blocker) -> None:
+    def _record_refusal(self, blocker: Blocker) -> None:
         self._refused_until[blocker.master] = now() + REFUSED_PAUSE
         self._all.discard(blocker)
 

@@ -49,7 +49,7 @@ class _Extender(BaseLocks):
     def release_later(self, key: str, owner: bytes, ttl: float) -> None:
         """Repeats a failed release in the background, for as long as a lease lasts."""
         request = self._request([key], {"ttl": max(ttl, 1)}, owner)
-        request.unanswered = True
+        request.lacks_reply = True
         request.runtime.router.reached = True  # The user's client has had replies.
         request.runtime.add(request)
         request.stop()
@@ -214,7 +214,7 @@ class _Commands:
     def _find(self, token: str | bytes) -> Any:
         """Returns the suffix of the owner and the rest of the lease, or None."""
         found = self._client.eval(_LOOK, 1, self.name, token)
-        # A master in doubt may still get the hold back from a replica. Unlike a script, LOCK.EXTEND waits for that.
+        # After a failover, the master may still get the hold back from a replica. Unlike a script, LOCK.EXTEND waits for that.
         if not found and (own := self._own(token)) and self._extend(own, 1):
             return self._client.eval(_LOOK, 1, self.name, token)
         return found

@@ -9,7 +9,7 @@ from ._background import IDLE_TIME
 from ._client import Address
 from ._clock import now
 from ._connection import GLANCE, TROUBLE_PAUSE, Connection
-from ._errors import code, doubts_master, is_temporary, is_timeout
+from ._errors import code, suggests_failover, is_temporary, is_timeout
 
 if TYPE_CHECKING:
     from ._listeners import Listeners
@@ -28,7 +28,7 @@ class Subscription:
         self._listeners, self._router = listeners, listeners.router
         self._health, self._made_at = self._router.master(address).health, now()
         self._connection: Connection | None = None
-        self._aside: Connection | None = None  # It is silent, and stays open until another one has answered.
+        self._aside: Connection | None = None  # It is silent, and stays open until another one has replied.
         self._connect_at = 0.0
 
     @property
@@ -65,7 +65,7 @@ class Subscription:
         had_messages = bool(self.channels)
         self._disconnect()
         if had_messages:
-            self._router.topology.doubt(self.address)
+            self._router.topology.invalidate(self.address)
             self._listeners.wake()  # Messages may be missing, or the master may be another one.
 
     def _disconnect(self) -> None:
@@ -138,8 +138,8 @@ class Subscription:
         except Exception as error:
             if not code(error):
                 raise
-            if doubts_master(error):
-                self._router.topology.doubt(self.address)
+            if suggests_failover(error):
+                self._router.topology.invalidate(self.address)
             return False
         return True
 
@@ -156,6 +156,6 @@ class Subscription:
             self._listeners.deliver(message)
         elif kind == b"sunsubscribe" and channel in self.channels:  # The slot has moved.
             self.channels.discard(channel)
-            self._router.topology.doubt(self.address)
+            self._router.topology.invalidate(self.address)
             self._listeners.wake(channel=channel)
         return kind, channel
