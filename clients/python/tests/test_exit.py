@@ -23,9 +23,10 @@ def test_handler_exists_only_with_a_lock(run: Run) -> None:
             assert handles()
             assert os.waitpid(os.fork() or os._exit(handles()), 0)[1] == 0
         assert not handles()
-        redislock.handle_signals(False)
-        with locks.lock("k"):
-            assert not handles()
+        for no in False, 0:
+            redislock.handle_signals(no)
+            with locks.lock("k"):
+                assert not handles()
         redislock.handle_signals()
         assert handles()
         assert os.waitpid(os.fork() or os._exit(handles()), 0)[1] == 0
