@@ -1,10 +1,14 @@
 """The clock that measures leases."""
 
+import math
 import sys
 import time
 
 # Timers stop while the machine is suspended, so no sleep lasts longer than this before the clock is read again.
 LONGEST_SLEEP = 1.0
+
+# The time of an event that has not happened. It is earlier than each reading of the clock.
+LONG_AGO = -math.inf
 
 
 def now() -> float:
