@@ -1,35 +1,49 @@
 """The one subscription of a master."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ._background import IDLE_TIME
 from ._client import Address
 from ._clock import now
 from ._connection import GLANCE, TROUBLE_PAUSE, Connection
-from ._errors import code, suggests_failover, is_temporary, is_timeout
+from ._errors import code, is_temporary, is_timeout, suggests_failover
+from ._router import Router
 
-if TYPE_CHECKING:
-    from ._listeners import Listeners
-
-REFUSED_PAUSE = 10.0
+REFUSED_PAUSE = 10.0  # before the next connection, after an error that will not pass by itself
 SHARD_GLANCE = 0.02  # how soon a subscription gets a new shard channel
 
 
-class Subscription:
-    """One connection to a master. Only its own thread uses it."""
+class Audience(Protocol):
+    """What a subscription needs of the listeners that it serves."""
 
-    def __init__(self, listeners: Listeners, address: Address) -> None:
+    router: Router
+    channel: bytes
+    refused: bool
+    closed: bool
+
+    def channels_at(self, address: Address) -> set[bytes]: ...
+    def wake(self, *, channel: bytes | None = None) -> None: ...
+    def deliver(self, message: bytes) -> None: ...
+
+
+class Subscription:
+    """One connection to a master. Only its own thread uses it. Other threads add to `wanted`, and read `channels`.
+
+    A message is lost while its channel is not subscribed. So the listeners are woken whenever a channel comes or goes.
+    """
+
+    def __init__(self, listeners: Audience, address: Address) -> None:
         self.address = address
-        self.wanted: set[bytes] = set()
+        self.wanted: set[bytes] = set()  # the channels that were in use at the last review, or since
         self.channels: set[bytes] = set()  # those whose messages arrive
-        self._listeners, self._router = listeners, listeners.router
-        self._health, self._made_at = self._router.master(address).health, now()
+        self._listeners = listeners
+        self._router = listeners.router
+        self._health = self._router.master(address).health
+        self._made_at = now()
         self._connection: Connection | None = None
         self._aside: Connection | None = None  # It is silent, and stays open until another one has replied.
-        self._connect_at = 0.0
+        self._connect_at = 0.0  # no new connection before this time
 
     @property
     def is_obsolete(self) -> bool:
@@ -42,7 +56,8 @@ class Subscription:
             try:
                 if now() >= review_at:
                     current = self._listeners.channels_at(self.address)
-                    used, self.wanted = self.wanted | current, current
+                    used = self.wanted | current
+                    self.wanted = current
                     if self._listeners.refused or not used:
                         break
                     review_at = now() + IDLE_TIME
@@ -52,14 +67,18 @@ class Subscription:
                 else:
                     time.sleep(max(0, min(GLANCE, self._connect_at - now())))
             except Exception as error:  # A credential provider can raise anything.
-                if not is_temporary(error, reached=True):
-                    self._connect_at = now() + REFUSED_PAUSE
-                if is_timeout(error) and self._connection and not self._aside:
-                    self._aside = self._connection
-                    self._connection = None
-                self._drop()
+                self._drop_after(error)
         self._disconnect()
         self._close_aside()
+
+    def _drop_after(self, error: Exception) -> None:
+        if not is_temporary(error, reached=True):
+            self._connect_at = now() + REFUSED_PAUSE
+        # The server may only be slow, and may have no room for another connection.
+        if is_timeout(error) and self._connection and not self._aside:
+            self._aside = self._connection
+            self._connection = None
+        self._drop()
 
     def _drop(self) -> None:
         had_messages = bool(self.channels)
@@ -70,17 +89,21 @@ class Subscription:
 
     def _disconnect(self) -> None:
         self.channels = set()
-        if connection := self._connection:
+        connection = self._connection
+        if connection:
             self._connection = None
             connection.raw.disconnect()
 
     def _close_aside(self) -> None:
-        if aside := self._aside:
+        aside = self._aside
+        if aside:
             self._aside = None
             aside.raw.disconnect()
 
     def _connect(self) -> Connection:
-        if aside := self._aside:
+        """Returns the silent connection if it has replied after all, or else a new one."""
+        aside = self._aside
+        if aside:
             self._aside = None
             try:
                 if aside.raw.can_read(0):
@@ -91,7 +114,9 @@ class Subscription:
         return Connection(self._router.connector.connect(self.address, decode_responses=False))
 
     def _serve(self, end: float) -> None:
-        plain, connector = self._listeners.channel, self._router.connector
+        """Subscribes, and delivers messages until the time `end`."""
+        plain = self._listeners.channel
+        glance = SHARD_GLANCE if self._router.connector.is_cluster else GLANCE
         if not self._connection:
             self._connect_at = now() + TROUBLE_PAUSE
             self._connection = self._connect()
@@ -104,13 +129,14 @@ class Subscription:
         refused: set[bytes] = set()
         while now() < end and not self.is_obsolete:
             if self._health.outdates(self._connection):
-                return self._drop()
-            for channel in self.wanted.copy() - self.channels - refused:
+                self._drop()
+                return
+            missing = self.wanted.copy() - self.channels - refused
+            for channel in missing:
                 if not self._add_shard(channel):
                     refused.add(channel)
-            if self._raw.can_read(SHARD_GLANCE if connector.is_cluster else GLANCE):
+            if self._raw.can_read(glance):
                 self._receive()
-        return None
 
     @property
     def _raw(self) -> Any:
@@ -119,7 +145,9 @@ class Subscription:
 
     def _add_shard(self, channel: bytes) -> bool:
         """A waiter gets messages on a shard channel. As a holder, it gets them on a plain channel of the same name."""
-        if not (self._try(b"ssubscribe", channel) and self._try(b"subscribe", channel)):
+        if not self._try(b"ssubscribe", channel):
+            return False
+        if not self._try(b"subscribe", channel):
             return False
         self.channels.add(channel)
         self._listeners.wake(channel=channel)
@@ -144,6 +172,7 @@ class Subscription:
         return True
 
     def _command(self, verb: bytes, channel: bytes) -> None:
+        """Sends a command, and delivers the messages that come before its reply."""
         self._raw.send_command(verb, channel)
         while self._raw.can_read(self._router.connector.timeout):
             if self._receive() == (verb, channel):
