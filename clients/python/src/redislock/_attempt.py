@@ -16,6 +16,7 @@ class StillOpening(Exception):
 class Attempt(Generic[T]):
     """Runs a job in a thread of its own, so that other connections or servers can be tried meanwhile."""
 
+    # `ended_at` is set last. So a thread that sees it also finds the result or the error.
     result: T
     error: Exception | None = None
     ended_at: float | None = None
