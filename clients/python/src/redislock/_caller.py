@@ -22,6 +22,9 @@ from ._runtime import Runtime
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
+MOST_KEYS = 64
+
+# The requests of the blocks around the running code, the innermost last. It can also have some that have ended.
 _enclosing: ContextVar[Sequence[Request]] = ContextVar("redislock", default=())
 
 
@@ -33,31 +36,35 @@ class BaseLocks:
         self._defaults = Settings(**defaults)
         self._connector = Connector(client)
         self._encode = client.get_encoder().encode
-        self._runtimes: dict[int, Runtime] = {}
+        self._runtimes: dict[int, Runtime[Request]] = {}  # by process ID, because a fork copies this object
         self._closed = False
         _exit.hook()
 
-    def _new_runtime(self) -> Runtime:
+    def _new_runtime(self) -> Runtime[Request]:
         return _exit.register(Runtime(Router(self._connector)))
 
-    def _runtime(self) -> Runtime:
+    def _runtime(self) -> Runtime[Request]:
         """Each process makes its own runtime at its first lock. By then, any patching of threads by gevent is done."""
         pid = os.getpid()
+        # `setdefault` gives all threads the same runtime. `get` only saves making one each time.
         return self._runtimes.get(pid) or self._runtimes.setdefault(pid, self._new_runtime())
 
     def _request(self, keys: Sequence[Key], options: Options, name: bytes | None = None) -> Request:
+        """Checks the arguments, and makes a request. With a `name`, that is the owner, and the lock is not nested."""
         settings = replace(self._defaults, **options) if options else self._defaults
         for key in keys:
             if not isinstance(key, Key):
                 raise TypeError(f"each key must be str or bytes, not {key!r}")
-        names = list(dict.fromkeys(map(self._encode, keys)))
-        if not 1 <= len(names) <= 64:
-            raise ValueError(f"a lock needs 1 to 64 keys, not {len(names)}")
+        names = list(dict.fromkeys(map(self._encode, keys)))  # in their order, each once
+        if not 1 <= len(names) <= MOST_KEYS:
+            raise ValueError(f"a lock needs 1 to {MOST_KEYS} keys, not {len(names)}")
         runtime = self._runtime()
         if self._closed:
             raise LockError(f"no lock is granted: {_steps.CLOSED}")
         owner = None if name else _join_enclosing(runtime, names, settings)
-        return Request(runtime, names, settings, owner or Owner(name or unique_name(settings.name), names))
+        if not owner:
+            owner = Owner(name or unique_name(settings.name), names)
+        return Request(runtime, names, settings, owner)
 
     def _close(self) -> Iterator[float]:
         self._closed = True
@@ -80,22 +87,35 @@ class BaseHold:
         _steps.check(self._request)
 
 
-def _join_enclosing(runtime: Runtime, keys: Sequence[bytes], settings: Settings) -> Owner | None:
+def _join_enclosing(runtime: Runtime[Request], keys: Sequence[bytes], settings: Settings) -> Owner | None:
+    """Returns the owner of the innermost block, if the request can use it. The server can then find a deadlock.
+
+    Raises NestedLock if the request would wait for the blocks around it.
+    """
     held = [request for request in _enclosing.get() if request.runtime is runtime and request.lease.time_left()]
     if not held:
         return None
-    shares = False
+    shares_a_key = False
     for key in keys:
-        if holders := [request for request in held if key in request.keys]:
-            if len(holders) >= min(settings.most_holders, *(request.settings.most_holders for request in holders)):
-                raise NestedLock(f"this work already holds the lock {holders[0].label}")
-            shares = True
-    return held[-1].owner if not shares and held[-1].owner.reserve(keys) else None
+        holders = [request for request in held if key in request.keys]
+        if not holders:
+            continue
+        room = min(settings.most_holders, *(request.settings.most_holders for request in holders))
+        if len(holders) >= room:
+            raise NestedLock(f"this work already holds the lock {holders[0].label}")
+        shares_a_key = True
+    if shares_a_key:  # A second hold of a key needs a second owner.
+        return None
+    owner = held[-1].owner
+    if owner.reserve(keys):
+        return owner
+    return None
 
 
 def enclose(request: Request) -> None:
     """Makes later locks of this context nested ones. There is no reset, because a block can end in another context."""
-    _enclosing.set([*(outer for outer in _enclosing.get() if outer.lease.time_left()), request])
+    held = [outer for outer in _enclosing.get() if outer.lease.time_left()]
+    _enclosing.set([*held, request])
 
 
 def refuse_generator(function: Callable[..., Any], result: object = None) -> None:
@@ -103,6 +123,7 @@ def refuse_generator(function: Callable[..., Any], result: object = None) -> Non
     if isinstance(result, Iterator | AsyncIterator | AbstractContextManager | AbstractAsyncContextManager):
         function = inspect.unwrap(function)
     # A generator expression is a common way to return results that are complete.
-    is_generator = inspect.isasyncgen(result) or (inspect.isgenerator(result) and result.__name__ != "<genexpr>")
-    if is_generator or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    is_own_generator = inspect.isgenerator(result) and result.__name__ != "<genexpr>"
+    returns_generator = is_own_generator or inspect.isasyncgen(result)
+    if returns_generator or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a lock cannot decorate a generator function: use a block inside it")
