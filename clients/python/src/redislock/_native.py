@@ -8,13 +8,16 @@ from contextvars import Context, ContextVar
 from functools import partial
 from typing import Any
 
+# Whether the running code is in a thread of the package. A finalizer of the program can run there too.
 in_own_thread = ContextVar("redislock.in_own_thread", default=False)
 
 
 def unpatched(module: str, name: str) -> Any:
     """Returns a function of the standard library as it was before gevent replaced it."""
     monkey = sys.modules.get("gevent.monkey")
-    return monkey.get_original(module, name) if monkey else getattr(sys.modules[module], name)
+    if monkey:
+        return monkey.get_original(module, name)
+    return getattr(sys.modules[module], name)
 
 
 def start_thread(job: Callable[[], None]) -> None:
@@ -23,10 +26,13 @@ def start_thread(job: Callable[[], None]) -> None:
     If the new thread received one of these signals, a sleeping main thread would run no handler.
     """
     is_greenlet = threading.get_ident is not unpatched("threading", "get_ident")
-    target = partial(_in_own_context, partial(_in_greenlet, job) if is_greenlet else job)
-    thread = threading.Thread(target=target, name="redislock", daemon=True)
+    if is_greenlet:
+        job = partial(_in_greenlet, job)
+    thread = threading.Thread(target=partial(_in_own_context, job), name="redislock", daemon=True)
     if is_greenlet or not hasattr(signal, "pthread_sigmask"):
-        return thread.start()
+        thread.start()
+        return
+    # A thread inherits the mask of its starter. The old mask is read apart, so that it is known before it changes.
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     try:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGINT])
