@@ -13,12 +13,13 @@ import socket
 import sys
 from collections.abc import Awaitable
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ._native import start_thread
 
 # Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs async_timeout.
-time_limit = importlib.import_module("asyncio" if sys.version_info >= (3, 11, 3) else "async_timeout").timeout
+_TIMEOUT_MODULE = "asyncio" if sys.version_info >= (3, 11, 3) else "async_timeout"
+time_limit = importlib.import_module(_TIMEOUT_MODULE).timeout
 
 REPLY_TIMEOUT = 3.0
 SHORT_TIMEOUT = 1.0  # while another connection, sentinel or node can be tried
@@ -39,35 +40,38 @@ class Client(Protocol):
     def get_encoder(self) -> Any: ...
 
 
-def library_of(client: object) -> tuple[Any, bool, bool]:
-    """Returns the library of a client, whether it is for asyncio, and whether it is for a cluster."""
+class ClientKind(NamedTuple):
+    library: Any  # the module `redis` or `valkey`
+    is_async: bool
+    is_cluster: bool
+
+
+def library_of(client: object) -> ClientKind:
+    """Looks only at the modules that the program has imported, because valkey-py is optional."""
     kind = client.__class__  # Unlike `type`, this sees through the lazy proxies of Flask and Django.
     for name in "redis", "redis.asyncio", "valkey", "valkey.asyncio":
         library = name.partition(".")[0]
+        # Without the module, the class is an empty tuple, of which nothing is a subclass.
         single = getattr(sys.modules.get(f"{name}.client"), library.title(), ())
         cluster = getattr(sys.modules.get(f"{name}.cluster"), f"{library.title()}Cluster", ())
         if issubclass(kind, (single, cluster)):
             version = sys.modules[library].__version__
             if int(version.partition(".")[0]) < OLDEST_VERSION:
                 raise TypeError(f"redislock needs {library}-py {OLDEST_VERSION} or newer, not {version}")
-            return sys.modules[library], name != library, issubclass(kind, cluster)
+            return ClientKind(sys.modules[library], is_async=name != library, is_cluster=issubclass(kind, cluster))
     raise TypeError(f"expected a client of redis-py or valkey-py, not {kind.__name__}; tests can use MemoryLocks")
 
 
 class Connector:
-    """Knows the kind of a client, without a request."""
+    """Opens connections with the settings of a client."""
 
     def __init__(self, client: Any) -> None:
         self.client = client
-        self.library, self.is_async, self.is_cluster = library_of(client)
-        # A pool, or a node of a cluster for asyncio. Both have a class and arguments for connections.
-        self._model: Any
-        if self.is_cluster:
-            node = next(iter(client.nodes_manager.startup_nodes.values()))
-            getter = f"get_{self.library.__name__}_connection"
-            self._model = node if self.is_async else getattr(client, getter)(node).connection_pool
-        else:
-            self._model = client.connection_pool
+        kind = library_of(client)
+        self.library = kind.library
+        self.is_async = kind.is_async
+        self.is_cluster = kind.is_cluster
+        self._model = _model_of(client, kind)
         self.has_sentinels = hasattr(self._model, "sentinel_manager")
         if self.has_sentinels and not self._model.is_master:
             raise ValueError("locks need the master: use Sentinel.master_for")
@@ -95,16 +99,31 @@ class Connector:
         return connection
 
     def silence(self) -> Exception:
+        """Returns the error for a missing reply. It has the library's class, which the program already catches."""
         error: Exception = self.library.TimeoutError("the server has not answered")
         return error
 
     def _make(self, address: Address, settings: dict[str, Any]) -> Any:
         if address:
-            settings["host"], settings["port"] = address
+            settings["host"] = address[0]
+            settings["port"] = address[1]
         return self._model.connection_class(**settings)
 
     def _open(self, connection: Any, address: Address) -> Any:
-        return connection.connect_to(address) if self.has_sentinels else connection.connect()
+        if self.has_sentinels:  # `connect` would ask the sentinels for the address.
+            return connection.connect_to(address)
+        return connection.connect()
+
+
+def _model_of(client: Any, kind: ClientKind) -> Any:
+    """Returns a pool, or a node of a cluster for asyncio. Both have a class and arguments for connections."""
+    if not kind.is_cluster:
+        return client.connection_pool
+    node = next(iter(client.nodes_manager.startup_nodes.values()))
+    if kind.is_async:
+        return node
+    client_of_node = getattr(client, f"get_{kind.library.__name__}_connection")
+    return client_of_node(node).connection_pool
 
 
 def own_settings(pool: Any, limit: float = math.inf) -> dict[str, Any]:
@@ -123,14 +142,18 @@ class PrivateLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         # A forked child would share an epoll object, and change it at its exit.
-        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        selector_class = getattr(selectors, "PollSelector", selectors.SelectSelector)
+        super().__init__(selector_class())
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         """Needs no executor, which would refuse its work after the end of the main thread."""
         return socket.getaddrinfo(host, port, **options)
 
     def finish(self, result: Any) -> Any:
-        return self.run_until_complete(result) if inspect.isawaitable(result) else result
+        """Awaits the result if necessary, so that the same code serves both kinds of clients."""
+        if inspect.isawaitable(result):
+            return self.run_until_complete(result)
+        return result
 
 
 class _SyncConnection:
@@ -138,7 +161,7 @@ class _SyncConnection:
 
     def __init__(self, opening: Awaitable[Any]) -> None:
         self._loop = PrivateLoop()
-        self._reading: asyncio.Task[Any] | None = None
+        self._reading: asyncio.Task[Any] | None = None  # It outlasts a `can_read` that ends in the middle of a reply.
         try:
             self._connection = self._loop.finish(opening)
         except BaseException:
@@ -149,24 +172,25 @@ class _SyncConnection:
         self._loop.finish(asyncio.wait_for(self._connection.send_command(*words), REPLY_TIMEOUT))
 
     def can_read(self, timeout: float) -> bool:
-        self._reading = self._reading or self._loop.create_task(
-            self._connection.read_response(disconnect_on_error=False)
-        )
+        if not self._reading:
+            self._reading = self._loop.create_task(self._connection.read_response(disconnect_on_error=False))
         self._loop.finish(asyncio.wait([self._reading], timeout=timeout))
         return self._reading.done()
 
     def read_response(self) -> Any:
         """Returns the reply that `can_read` has found."""
-        reading, self._reading = self._reading, None
+        reading = self._reading
+        self._reading = None
         assert reading
         return reading.result()
 
     def disconnect(self) -> None:
         try:
             asyncio.get_running_loop()
-        except RuntimeError:
-            return self._disconnect()
-        start_thread(self._disconnect)  # One thread cannot run two loops.
+        except RuntimeError:  # No loop runs in this thread.
+            self._disconnect()
+        else:
+            start_thread(self._disconnect)  # One thread cannot run two loops.
 
     def _disconnect(self) -> None:
         if self._reading:
