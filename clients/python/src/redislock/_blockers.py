@@ -14,7 +14,7 @@ from ._errors import keeps_connection
 from ._master import Master
 from ._native import start_thread
 
-MOST_BLOCKERS = 8
+MOST_BLOCKERS = 8  # for all masters and loops together
 REFUSED_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
 
 Loop = asyncio.AbstractEventLoop | None  # None stands for a connection that threads use
@@ -23,8 +23,8 @@ Loop = asyncio.AbstractEventLoop | None  # None stands for a connection that thr
 class Blocker:
     """A connection for blocked requests. It counts from the beginning of its opening until it is closed."""
 
-    connection: Connection
-    lifetime: AsyncGenerator[None]  # only in a loop
+    connection: Connection  # exists once it is open
+    lifetime: AsyncGenerator[None]  # only in a loop; closing it closes the connection
 
     def __init__(self, master: Master, loop: Loop) -> None:
         self.master = master
@@ -49,7 +49,11 @@ class BlockedCall(Call):
 
 
 class Blockers:
-    """The blockers of all masters and loops."""
+    """The blockers of all masters and loops.
+
+    A blocker is opening, unused, or taken by one waiter. Whoever removes it from `_unused` owns it, so no mutex is
+    needed. A waiter that gets none goes on with ordinary requests.
+    """
 
     def __init__(self, connector: Connector) -> None:
         self.on_opening_ended: Callable[[], None] = lambda: None
@@ -62,11 +66,15 @@ class Blockers:
         self._refused_until: dict[Master, float] = {}
 
     def take(self, master: Master, loop: Loop) -> Blocker | None:
+        """Returns the unused blocker that has worked last, if there is one."""
         for blocker in reversed(self._unused.copy()):
-            if blocker.master is master and blocker.loop is loop and self._claim(blocker):
-                if blocker.is_usable:
-                    return blocker
-                self._close(blocker)
+            if blocker.master is not master or blocker.loop is not loop:
+                continue
+            if not self._claim(blocker):
+                continue
+            if blocker.is_usable:
+                return blocker
+            self._close(blocker)
         return None
 
     def open(self, master: Master, loop: Loop) -> bool:
@@ -74,7 +82,8 @@ class Blockers:
         if now() < self._refused_until.get(master, 0):
             return False
         blocker = Blocker(master, loop)
-        if self._openings.setdefault((master, loop), blocker) is not blocker:
+        opening = self._openings.setdefault((master, loop), blocker)  # It is the one of whoever has come first.
+        if opening is not blocker:
             return True
         with suppress(RuntimeError):  # No thread can start now.
             if self._admit(blocker):
@@ -88,13 +97,14 @@ class Blockers:
         return False
 
     def exchange(self, call: BlockedCall) -> Any:
+        """Sends the call and returns its reply. Afterwards, the blocker is unused or closed."""
         blocker = call.blocker
         raw = blocker.connection.raw
         try:
             if not call.is_awaited:
                 raise self._connector.silence()
             raw.send_command(*call.begin(blocker.master.address))
-            while not raw.can_read(max(0.001, min(GLANCE, call.time_left()))):
+            while not raw.can_read(call.glance()):
                 if not call.is_awaited:
                     raise self._connector.silence()
             reply = raw.read_response()
@@ -109,17 +119,19 @@ class Blockers:
         try:
             async with time_limit(call.time_left()):
                 await raw.send_command(*call.begin(blocker.master.address))
-            while call.is_awaited:
-                with suppress(asyncio.TimeoutError):
-                    async with time_limit(min(GLANCE, call.time_left())):
-                        reply = await raw.read_response(disconnect_on_error=False)
-                    break
-            else:
-                raise self._connector.silence()
+            reply = await self._read_async(call)
         except BaseException as error:
             self._end_with(blocker, error)
             raise
         return self._accept(call, reply)
+
+    async def _read_async(self, call: BlockedCall) -> Any:
+        """Reads in short turns, because nothing tells this task that the call is no longer awaited."""
+        while call.is_awaited:
+            with suppress(asyncio.TimeoutError):
+                async with time_limit(min(GLANCE, call.time_left())):
+                    return await call.blocker.connection.raw.read_response(disconnect_on_error=False)
+        raise self._connector.silence()
 
     def sweep(self) -> None:
         """Closes the unused blockers that are outdated. Those in use close after their command."""
@@ -148,18 +160,19 @@ class Blockers:
 
     def _admit(self, blocker: Blocker) -> bool:
         """Counts the blocker, and tells whether it is within the limit."""
-        for task in self._tasks.copy():
+        for task in self._tasks.copy():  # A task of a closed loop never ends, and would keep its blocker counted.
             if task.get_loop().is_closed():
                 self._tasks.discard(task)
         if len(self._all) >= MOST_BLOCKERS:  # Other masters and loops may no longer need theirs.
             self._close_unused(lambda other: other.connection.is_idle)
-        self._all.add(blocker)
+        self._all.add(blocker)  # This comes before the count, so that two threads cannot both get the last one.
         return len(self._all) <= MOST_BLOCKERS
 
     def _connect(self, blocker: Blocker) -> None:
         begun_at = now()
         try:
-            self._adopt(blocker, self._connector.connect(blocker.master.address), begun_at)
+            raw = self._connector.connect(blocker.master.address)
+            self._adopt(blocker, raw, begun_at)
         except Exception:  # The waiters go on without a block.
             self._record_refusal(blocker)
         finally:
@@ -226,7 +239,7 @@ class Blockers:
                 self._close(blocker)
 
     def _close(self, blocker: Blocker) -> None:
-        if blocker.loop:
+        if blocker.loop:  # Only that loop may close it. It counts until `_live` has ended.
             with suppress(RuntimeError):  # The loop is closed, so only the garbage collector can close the socket.
                 blocker.loop.call_soon_threadsafe(lambda: self._start(blocker.lifetime.aclose()))
                 return
