@@ -23,6 +23,7 @@ from ._threads import run
 
 # Callers can choose equal tokens, and equal owners would share a hold. So an owner is the token with a random suffix.
 _SUFFIX_BYTES = 8
+# Returns the suffix of the owner and the rest of the lease, if the holder of the key has this token.
 _LOOK = f"""
 if redis.call('TYPE', KEYS[1]).ok ~= 'redislock' then return end
 redis.setresp(3)
@@ -41,9 +42,11 @@ class _Extender(BaseLocks):
         """Extends a new lock once. The user's client may see other keys than the package does, as after SELECT."""
         request = self._request([key], {}, owner)
         end = now() + self._connector.opening_time + REPLY_TIMEOUT
-        call = Call(request.keys[0], request.command("EXTEND", milliseconds(Settings.ttl)), lambda: end - now())
+        words = request.command("EXTEND", milliseconds(Settings.ttl))
+        call = Call(request.keys[0], words, lambda: end - now())
         call.patient = True
-        if not run(request, _steps.send(request, call)).result():
+        call = run(request, _steps.send(request, call))
+        if not call.result():
             raise LockError(f"cannot extend the lock {request.label}: does the client use SELECT, or change its keys?")
 
     def release_later(self, key: str, owner: bytes, ttl: float) -> None:
@@ -56,10 +59,13 @@ class _Extender(BaseLocks):
         request.release_later()
 
     def keep(self, key: str, owner: bytes, token: int, asked: float) -> Request | None:
+        """Extends the lock from now on. Returns None if its first lease has already run out."""
         request = self._request([key], {}, owner)
 
         def watch() -> None:
-            if request.lease.loss and request.stop():
+            if not request.lease.loss:
+                return
+            if request.stop():
                 # Another Lock object can release the lock with its token.
                 level = logging.WARNING if request.lease.loss == GONE else logging.ERROR
                 logging.getLogger("redislock").log(level, "%s", _steps.lost(request))
@@ -75,31 +81,37 @@ class _Extender(BaseLocks):
 
 
 class _Commands:
-    """The methods in which the lock differs from those of redis-py and valkey-py."""
+    """The methods in which the lock differs from those of redis-py and valkey-py.
+
+    The base class keeps its `token` in `local`, which is by default one for each thread. This class adds `owner`,
+    `fencing_token` and `request` of the last grant, and `unsure`: an owner that may hold the lock without knowing it.
+    """
 
     name: Any
     timeout: Any
     local: Any
 
     def register_scripts(self) -> None:
+        """The constructor of the base class calls it, so it takes the place of a constructor."""
         self._client = vars(self).get("redis") or vars(self)["valkey"]
-        self._library, is_async, _ = library_of(self._client)
-        if is_async:
+        kind = library_of(self._client)
+        self._library = kind.library
+        if kind.is_async:
             raise TypeError("redislock.Lock needs a blocking client: use redislock.AsyncLocks with asyncio")
 
     @property
     def fencing_token(self) -> int | None:
         """The token for LOCK.GUARD and SQL, or None if the lock is not acquired."""
-        return getattr(self.local, "fencing_token", None) if getattr(self.local, "token", None) else None
+        if not getattr(self.local, "token", None):
+            return None
+        return getattr(self.local, "fencing_token", None)
 
     def do_acquire(self, token: Any) -> bool:
         extender = None if self.timeout else self._extender()
         owner = self._owner(token, f":{os.urandom(_SUFFIX_BYTES).hex()}")
         lease = int(self.timeout * 1000) if self.timeout else milliseconds(Settings.ttl)
         try:
-            if unsure := getattr(self.local, "unsure", None):
-                self._client.execute_command("LOCK.RELEASE", self.name, unsure)
-                self.local.unsure = None
+            self._release_unsure()
             asked = now()
             granted = self._client.execute_command("LOCK.ACQUIRE", self.name, owner, lease)
             if granted and extender:
@@ -113,12 +125,23 @@ class _Commands:
                 tests = "Tests need a real server too, because a mock of Redis cannot load a module"
                 raise LockError(f"{NO_MODULE}. {tests}") from error
             raise
-        request = granted and extender and extender.keep(self.name, owner, granted, asked)
-        if not granted or (extender and not request):
+        if not granted:
             return False
-        self.local.fencing_token, self.local.request = granted, request
+        request = None
+        if extender:
+            request = extender.keep(self.name, owner, granted, asked)
+            if not request:
+                return False
+        self.local.fencing_token = granted
+        self.local.request = request
         self.local.owner = owner
         return True
+
+    def _release_unsure(self) -> None:
+        unsure = getattr(self.local, "unsure", None)
+        if unsure:
+            self._client.execute_command("LOCK.RELEASE", self.name, unsure)
+            self.local.unsure = None
 
     def _prove(self, extender: _Extender, owner: bytes) -> None:
         try:
@@ -136,21 +159,36 @@ class _Commands:
         return token is not None and bool(self._find(token))
 
     def do_release(self, expected_token: str) -> None:
-        request, held = getattr(self.local, "request", None), False
+        request = getattr(self.local, "request", None)
         own = self._own(expected_token)
-        # An extension would report a loss while the reply of the release waits.
-        stopped = request if request and own and not request.runtime.inherited and request.stop() else None
+        stopped = None  # the request, if this call has stopped it and so must end it
+        if request and own and not request.runtime.inherited:
+            # An extension would report a loss while the reply of the release waits.
+            is_first = request.stop()
+            stopped = request if is_first else None
+        was_held = False
         try:
-            held = own is not None and self._release(own)
-            if not held and (found := self._client.eval(_LOOK, 1, self.name, expected_token)):
-                held = self._release(self._owner(expected_token, found[0]))
+            was_held = self._release_token(expected_token, own)
         finally:
             if request and own:
                 _exit.unwatch(request)
-            if stopped:
-                (stopped.finish if held else stopped.release_later)()
-        if not held:
-            raise self._not_owned("release") from (_steps.lost(request) if request and request.lease.loss else None)
+            if stopped and was_held:
+                stopped.finish()
+            elif stopped:
+                stopped.release_later()
+        if not was_held:
+            cause = _steps.lost(request) if request and request.lease.loss else None
+            raise self._not_owned("release") from cause
+
+    def _release_token(self, token: str, own: bytes | None) -> bool:
+        """Releases the hold of this object, or else the one that another object has acquired with the token."""
+        if own is not None and self._release(own):
+            return True
+        found = self._client.eval(_LOOK, 1, self.name, token)
+        if not found:
+            return False
+        suffix = found[0]
+        return self._release(self._owner(token, suffix))
 
     def _release(self, owner: bytes) -> bool:
         """Returns False if the owner did not hold the lock. Uses no script, which could not wait for a replica."""
@@ -200,8 +238,12 @@ class _Commands:
         if not found:
             return False
         suffix, left = found
-        owner, lease = self._owner(token, suffix), int(seconds * 1000) + (left if add else 0)
-        return lease <= 0 or self._extend(owner, lease, "EXACT")
+        lease = int(seconds * 1000)
+        if add:
+            lease += left
+        if lease <= 0:  # The server does not accept such a lease.
+            return True
+        return self._extend(self._owner(token, suffix), lease, "EXACT")
 
     def _extend(self, owner: bytes, *words: object) -> bool:
         try:
@@ -214,15 +256,22 @@ class _Commands:
     def _find(self, token: str | bytes) -> Any:
         """Returns the suffix of the owner and the rest of the lease, or None."""
         found = self._client.eval(_LOOK, 1, self.name, token)
-        # After a failover, the master may still get the hold back from a replica. Unlike a script, LOCK.EXTEND waits for that.
-        if not found and (own := self._own(token)) and self._extend(own, 1):
+        if found:
+            return found
+        # After a failover, the master may still get the hold back from a replica. LOCK.EXTEND waits for that, but a
+        # script does not.
+        own = self._own(token)
+        if own and self._extend(own, 1):
             return self._client.eval(_LOOK, 1, self.name, token)
         return found
 
     def _own(self, token: str | bytes) -> bytes | None:
         """Returns the owner if this object has acquired the lock. The token can also come from another object."""
         owner: bytes | None = getattr(self.local, "owner", None)
-        return owner if owner and owner[: -2 * _SUFFIX_BYTES] == self._owner(token, ":") else None
+        if not owner:
+            return None
+        without_digits = owner[: -2 * _SUFFIX_BYTES]
+        return owner if without_digits == self._owner(token, ":") else None
 
     def _owner(self, token: str | bytes, suffix: str | bytes) -> bytes:
         return b"".join(map(self._client.get_encoder().encode, (token, suffix)))
@@ -246,7 +295,8 @@ class Lock(_Commands, redis.lock.Lock):
     """
 
     def __new__(cls, *arguments: Any, **options: Any) -> "Lock":
-        if cls is Lock and arguments and library_of(arguments[0])[0].__name__ == "valkey":
+        is_for_valkey = cls is Lock and arguments and library_of(arguments[0]).library.__name__ == "valkey"
+        if is_for_valkey:
             return _valkey_lock()(*arguments, **options)  # type: ignore[no-any-return]
         return super().__new__(cls)
 
