@@ -1,5 +1,6 @@
 import asyncio
 import inspect
+import logging
 import sys
 import textwrap
 from collections.abc import Callable, Iterator
@@ -13,6 +14,10 @@ from setups import SETUPS, Single
 
 Run = Callable[[str], Process]
 LONG = 600  # a lease that is never extended during a test
+
+# pytest loops over all loggers before each phase of a test. It fails if a thread of an earlier test adds one just then.
+# The package creates its logger only at the first message, because logging.config disables the loggers that exist.
+logging.getLogger("redislock")
 
 
 @pytest.hookimpl(tryfirst=True)
