@@ -262,6 +262,8 @@ def the_lock_stays_for_at_least_and_for_its_cooldown(history: History) -> None:
     if not history.grant:
         return
     end = history.first("granted").time + history.terms.at_least - ROUNDING
+    # At most counts from the request, so after a slow grant it can end first.
+    end = min(end, history.grant.sent.time + history.terms.at_most - ROUNDING)
     assert history.grant.length >= history.terms.at_least
     assert all(each.sent.time >= end for each in history.sent("RELEASE"))
     assert all(each.sent.time + each.length >= end for each in history.sent("SHORTEN"))
