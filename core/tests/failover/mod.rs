@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `parts/`   | for each part of the protocol, a search that breaks a promise without it |
+//! | `page`     | compares some of these sequences with `docs/PROTOCOL.md` |
 //! | `searches` | searches with all parts, which find nothing |
 //! | `wide`     | three of these searches with a free choice of the first promotion |
 //! | `setups`   | the openings and assertions that these searches share |
@@ -23,6 +24,7 @@
 
 mod formats;
 mod model;
+mod page;
 mod parts;
 mod searches;
 mod setups;

@@ -3,12 +3,14 @@
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
 use crate::failover::model::{M, Part, R1, R2};
+use crate::failover::page::assert_quoted;
 use crate::failover::setups::*;
 
 #[test]
 fn a_full_join_begins_a_doubt() {
     let setup = failover(&[Promote(R2)], &[(Grants, 2), (Promotions, 0), (Moves, 2)]);
-    assert_needed(&[Part::DoubtAtFullJoin], setup);
+    assert_safe(&setup);
+    assert_quoted(Part::DoubtAtFullJoin, setup);
 }
 
 #[test]
@@ -26,7 +28,8 @@ fn each_doubt_has_a_new_question() {
 #[test]
 fn a_master_in_doubt_sends_no_all_clear() {
     let setup = failover(SPLIT, &[(Promotions, 0), (Asks, 2), (Clears, 1)]);
-    assert_needed(&[Part::ClearOnlyWithoutDoubt], setup);
+    assert_safe(&setup);
+    assert_quoted(Part::ClearOnlyWithoutDoubt, setup);
 }
 
 /// R2 has received neither an all-clear for R1 nor Alice's grant.

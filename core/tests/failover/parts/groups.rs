@@ -4,11 +4,14 @@
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
 use crate::failover::model::{Kind, M, Part, R1, R2, Restart, Setup, Step};
+use crate::failover::page::assert_quoted;
 use crate::failover::setups::*;
 
 #[test]
 fn a_spare_does_not_count() {
-    assert_needed(&[Part::SpareIsNew], failover(HELD, &[(LostDisks, 1)]));
+    let setup = failover(HELD, &[(LostDisks, 1)]);
+    assert_safe(&setup);
+    assert_quoted(Part::SpareIsNew, setup);
 }
 
 #[test]

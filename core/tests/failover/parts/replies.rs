@@ -3,7 +3,15 @@
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
 use crate::failover::model::{Part, R1, R2, Setup};
+use crate::failover::page::assert_quoted;
 use crate::failover::setups::*;
+
+#[test]
+fn a_grant_waits_for_a_replica() {
+    let setup = failover(&[], &[(Grants, 2)]);
+    assert_safe(&setup);
+    assert_quoted(Part::GrantWaits, setup);
+}
 
 #[test]
 fn extend_waits_during_a_doubt() {

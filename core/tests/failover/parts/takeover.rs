@@ -3,11 +3,14 @@
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
 use crate::failover::model::{Kind, M, Part, R1, R2, Setup};
+use crate::failover::page::assert_quoted;
 use crate::failover::setups::*;
 
 #[test]
 fn a_master_takes_over_its_own_notes() {
-    assert_needed(&[Part::OwnNotes], one_master(HELD, &[(Stops, 1)]));
+    let setup = one_master(HELD, &[(Stops, 1)]);
+    assert_safe(&setup);
+    assert_quoted(Part::OwnNotes, setup);
 }
 
 #[test]
