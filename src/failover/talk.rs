@@ -8,7 +8,7 @@ use crate::server::api::{Access, Level, OtherType, OwnedName, log, random};
 use crate::server::call::Permission;
 use crate::server::{Context, Name};
 use crate::{data_type, messenger, state};
-use redis_lock_core::{Event, KeyRef, Now, Recover};
+use redis_lock_core::{Event, KeyRef, Now, ProtocolEvent};
 use std::cell::LazyCell;
 
 /// The maximum number of notes that become holds in one iteration of the event loop.
@@ -20,7 +20,7 @@ pub fn receive(ctx: Context<'_>, args: &[Name<'_>]) {
     if !state::is_master()
         && let Some(message) = messenger::read_message(ctx, args)
     {
-        effects::apply(ctx, state::now(), Event::Recover(Recover::Message(&message)));
+        effects::apply(ctx, state::now(), Event::Protocol(ProtocolEvent::Message(&message)));
     }
 }
 
@@ -30,7 +30,7 @@ pub fn advance(ctx: Context<'_>, now: Now) -> bool {
     if !state::read(|engine| engine.has_to_talk(now.boot)) {
         return false;
     }
-    effects::apply(ctx, now, Event::Recover(Recover::Talk(u128::from_ne_bytes(random()))));
+    effects::apply(ctx, now, Event::Protocol(ProtocolEvent::Talk(u128::from_ne_bytes(random()))));
     let imported = LazyCell::new(|| ctx.imported_slots());
     for _ in 0..MAX_NOTES {
         let next = state::read(|engine| {
@@ -51,7 +51,7 @@ pub fn advance(ctx: Context<'_>, now: Now) -> bool {
         }
         match is_here {
             true => take_note(ctx, now, db, name),
-            false => state::inform_at(now, Event::Recover(Recover::ApplyNote(None))),
+            false => state::inform_at(now, Event::Protocol(ProtocolEvent::ApplyNote(None))),
         }
     }
     state::read(|engine| engine.recovery().can_take_notes())
@@ -67,7 +67,7 @@ fn take_note(ctx: Context<'_>, now: Now, db: u32, name: Name<'_>) {
             None
         }
     };
-    if let Ok(output) = state::step(now, Event::Recover(Recover::ApplyNote(at))) {
+    if let Ok(output) = state::step(now, Event::Protocol(ProtocolEvent::ApplyNote(at))) {
         effects::carry_out(ctx, now, Some(OpenKey { name, key: &key }), &output, Origin::Here);
     }
 }

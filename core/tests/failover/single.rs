@@ -2,8 +2,8 @@
 
 use crate::support::server::Server;
 use redis_lock_core::{
-    AllClear, BootTime, Effect, Event, Found, Group, Memory, Message, Note, Now, Record, Recover,
-    Settings, Standing, WallTime,
+    AllClear, BootTime, Effect, Event, Found, Group, Memory, Message, Note, Now, ProtocolEvent,
+    Record, Settings, Standing, WallTime,
 };
 
 pub const NOW: Now = at(0);
@@ -22,7 +22,7 @@ pub const fn at(ms: u64) -> Now {
 pub fn replica(memory: &Memory, nonce: u64) -> Server {
     let mut server = Server::default();
     server.step(NOW, Event::Configure(Settings { confirm_grants: true, ..Settings::default() }));
-    server.step(NOW, Event::Recover(Recover::Start { found: Found::Memory(memory), nonce }));
+    server.step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(memory), nonce }));
     server
 }
 
@@ -36,7 +36,7 @@ pub fn begin_term(replica: &mut Server, nonce: u64, term: u64) {
     let all_clear =
         AllClear { nonces: vec![nonce], terms: (1..=term).rev().collect(), group: GROUP };
     for message in [Message::Ask(u128::from(term) << 64), Message::Clear(all_clear)] {
-        replica.step(NOW, Event::Recover(Recover::Message(&message)));
+        replica.step(NOW, Event::Protocol(ProtocolEvent::Message(&message)));
     }
 }
 
@@ -56,7 +56,7 @@ pub fn promote(server: &mut Server) {
 
 /// Lets a master take its next step, and returns its messages.
 pub fn step_of_talk(master: &mut Server, now: Now, question: u128) -> Vec<Message> {
-    let (_, effects) = master.step(now, Event::Recover(Recover::Talk(question)));
+    let (_, effects) = master.step(now, Event::Protocol(ProtocolEvent::Talk(question)));
     let message = |(_, effect)| match effect {
         Effect::Message(bytes) => Message::decode(&bytes),
         _ => None,
@@ -68,7 +68,7 @@ pub fn step_of_talk(master: &mut Server, now: Now, question: u128) -> Vec<Messag
 pub fn take_note(master: &mut Server, now: Now) -> bool {
     let Some(note) = master.engine.recovery().next_note().cloned() else { return false };
     let at = (note.db < DATABASES).then(|| master.at(note.db, &note.key));
-    master.step(now, Event::Recover(Recover::ApplyNote(at)));
+    master.step(now, Event::Protocol(ProtocolEvent::ApplyNote(at)));
     true
 }
 

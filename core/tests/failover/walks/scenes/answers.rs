@@ -2,7 +2,7 @@
 
 use super::{AHEAD, BEHIND, FIRST_MASTER, Scene};
 use crate::failover::walks::group::Link;
-use redis_lock_core::{Event, Recover};
+use redis_lock_core::{Event, ProtocolEvent};
 
 fn misses_answer(scene: &Scene) -> bool {
     scene.engine(scene.master).misses_answer()
@@ -59,7 +59,7 @@ fn the_answer_of_a_replica_that_may_have_left_does_not_count() {
         if is_rest_silent {
             scene.switch(AHEAD, false);
         }
-        scene.group.recover(FIRST_MASTER, Recover::ReplicaOffline);
+        scene.group.recover(FIRST_MASTER, ProtocolEvent::ReplicaOffline);
         assert!(misses_answer(&scene));
         scene.run_for(100);
         assert_eq!(misses_answer(&scene), is_rest_silent);

@@ -6,8 +6,8 @@ use crate::failover::single::{self, NOW};
 use crate::failover::walks::group::Restart;
 use crate::support::server::Server;
 use redis_lock_core::{
-    Event, Found, Group, Hold, HoldSpec, Millis, Note, Options, Recover, Settings, Standing, Token,
-    longest_lease,
+    Event, Found, Group, Hold, HoldSpec, Millis, Note, Options, ProtocolEvent, Settings, Standing,
+    Token, longest_lease,
 };
 
 const MINUTE_MS: u64 = 60_000;
@@ -31,7 +31,7 @@ fn writes(scene: &Scene) -> [u64; 3] {
 fn idle(scene: &mut Scene, seconds: u64) {
     for _ in 0..seconds {
         scene.group.ms += 1_000;
-        (0..3).for_each(|id| scene.group.recover(id, Recover::Tick));
+        (0..3).for_each(|id| scene.group.recover(id, ProtocolEvent::Tick));
         scene.run_round();
     }
 }
@@ -54,9 +54,10 @@ fn the_gap_is_less_than_a_minute_if_no_lease_can_be_that_long() {
     let settings = Settings { max_ttl: Millis::new(5_000), ..*server.engine.settings() };
     server.step(NOW, Event::Configure(settings));
     let file = server.file.take().expect("a start writes the file");
-    server.step(NOW, Event::Recover(Recover::Start { found: Found::Memory(&file), nonce: 1 }));
+    server
+        .step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(&file), nonce: 1 }));
     assert_eq!(written(&server).gap_ms, MINUTE_MS, "the gap of the earlier run stays");
-    server.step(single::at(MINUTE_MS), Event::Recover(Recover::Tick));
+    server.step(single::at(MINUTE_MS), Event::Protocol(ProtocolEvent::Tick));
     assert_eq!(written(&server).gap_ms, 7_000);
 }
 
@@ -134,15 +135,15 @@ fn a_new_server_that_has_had_no_lock_has_no_gap_after_a_crash() {
 fn no_file_is_written_without_the_setting() {
     let mut switched_off = single::member(1);
     switched_off.step(NOW, Event::Configure(Settings::default()));
-    switched_off.step(NOW, Event::Recover(Recover::SwitchedOff));
+    switched_off.step(NOW, Event::Protocol(ProtocolEvent::SwitchedOff));
     let mut never_on = Server::default();
-    never_on.step(NOW, Event::Recover(Recover::Start { found: Found::Damaged, nonce: 1 }));
+    never_on.step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Damaged, nonce: 1 }));
 
     for (mut server, writes) in [(switched_off, 1), (never_on, 0)] {
         let token = Token::new(8).expect("it is in range");
         let hold = Hold::new(b"ann", token, NOW.boot.after(MAX_TTL), Options::USUAL);
         single::load(&mut server, &[Note { db: 0, key: b"k"[..].into(), hold }]);
-        server.step(NOW, Event::Recover(Recover::Tick));
+        server.step(NOW, Event::Protocol(ProtocolEvent::Tick));
         assert_eq!((server.engine.running_file(), server.file_writes), (None, writes));
     }
 }
@@ -157,6 +158,6 @@ fn a_lease_that_has_ended_in_the_aof_does_not_lengthen_the_gap() {
     };
     single::load(&mut server, &[note("ended", 600), note("held", 10)]);
     server.step(NOW, Event::ApplyEnd(server.at(0, b"ended"), None));
-    server.step(NOW, Event::Recover(Recover::FilesLoaded));
+    server.step(NOW, Event::Protocol(ProtocolEvent::FilesLoaded));
     assert_eq!(written(&server).gap_ms, 20 * MINUTE_MS);
 }

@@ -3,7 +3,8 @@
 use crate::failover::single::{self, GROUP, NOW};
 use crate::support::server::{Command, Server};
 use redis_lock_core::{
-    Event, Found, Group, Hold, Memory, Millis, Note, Options, Recover, Settings, Standing, Token,
+    Event, Found, Group, Hold, Memory, Millis, Note, Options, ProtocolEvent, Settings, Standing,
+    Token,
 };
 
 const LEASE_MS: u64 = 30_000;
@@ -19,7 +20,7 @@ fn file_with_a_hold() -> Memory {
     let mut server = single::member(1);
     single::begin_term(&mut server, 1, 1);
     single::load(&mut server, &[note("noted", 16, Options::USUAL)]);
-    server.step(NOW, Event::Recover(Recover::Keep(2)));
+    server.step(NOW, Event::Protocol(ProtocolEvent::Keep(2)));
     server.engine.recovery().memory(NOW.boot)
 }
 
@@ -27,9 +28,10 @@ fn file_with_a_hold() -> Memory {
 fn a_start_without_the_setting_turns_notes_into_a_gap() {
     let mut server = Server::default();
     let file = file_with_a_hold();
-    server.step(NOW, Event::Recover(Recover::Start { found: Found::Memory(&file), nonce: 3 }));
+    server
+        .step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(&file), nonce: 3 }));
     server.step(NOW, Event::Configure(Settings { confirm_grants: true, ..Settings::default() }));
-    server.step(NOW, Event::Recover(Recover::SwitchedOn(4)));
+    server.step(NOW, Event::Protocol(ProtocolEvent::SwitchedOn(4)));
     let standing = server.engine.recovery().standing(NOW.boot);
     assert_eq!(standing, Standing { group: Group::New, gap_ms: LEASE_MS });
 }
@@ -41,7 +43,7 @@ fn own_notes_replace_the_files_only_without_a_gap() {
         let standing = Some(Standing { group: GROUP, gap_ms });
         let mut server = single::replica(&Memory { standing, ..file_with_a_hold() }, 3);
         single::load(&mut server, &[note("filed", 8, Options::USUAL)]);
-        server.step(NOW, Event::Recover(Recover::FilesLoaded));
+        server.step(NOW, Event::Protocol(ProtocolEvent::FilesLoaded));
         single::promote(&mut server);
         for _ in 0..2 {
             single::talk(&mut server, NOW, 9);
@@ -58,7 +60,7 @@ fn a_second_load_keeps_a_note_whose_cooldown_is_longer() {
     let mut server = single::member(1);
     for (nonce, options) in [(2, Options { cooldown, ..Options::USUAL }), (3, Options::USUAL)] {
         single::load(&mut server, &[note("k", 8, options)]);
-        server.step(NOW, Event::Recover(Recover::Keep(nonce)));
+        server.step(NOW, Event::Protocol(ProtocolEvent::Keep(nonce)));
         server.execute(NOW, Command::Flush(None));
     }
     assert_eq!(server.engine.recovery().notes_until(), single::at(LEASE_MS).boot.after(cooldown));

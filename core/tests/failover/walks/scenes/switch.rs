@@ -5,7 +5,7 @@ use crate::failover::single::{GROUP, NOW};
 use crate::failover::walks::group::{Link, Restart};
 use crate::support::server::Server;
 use redis_lock_core::{
-    Cause, Event, Found, Group, Memory, Reason, Recover, Settings, Standing, Unconfirmed,
+    Cause, Event, Found, Group, Memory, ProtocolEvent, Reason, Settings, Standing, Unconfirmed,
 };
 
 fn switch_off_and_on(scene: &mut Scene, id: usize) {
@@ -96,8 +96,9 @@ fn a_replica_without_the_setting_follows_the_questions_but_does_not_answer() {
 fn the_gap_of_the_file_stays_if_the_setting_comes_after_the_start() {
     let mut server = Server::default();
     let file = Memory::of(Standing { group: GROUP, gap_ms: 300 });
-    server.step(NOW, Event::Recover(Recover::Start { found: Found::Memory(&file), nonce: 1 }));
+    server
+        .step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(&file), nonce: 1 }));
     server.step(NOW, Event::Configure(Settings { confirm_grants: true, ..Settings::default() }));
-    server.step(NOW, Event::Recover(Recover::SwitchedOn(2)));
+    server.step(NOW, Event::Protocol(ProtocolEvent::SwitchedOn(2)));
     assert_eq!(server.file, Some(Memory::of(Standing { group: Group::New, gap_ms: 300 })));
 }
