@@ -3,7 +3,7 @@
 use super::confirm::MAX_REPLICAS;
 use super::group::Group;
 use super::notes::Offer;
-use crate::formats::talk::Standing;
+use crate::formats::messages::Standing;
 use crate::time::{BootTime, Millis};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! The gap is longer than necessary, because each write of the file stops the server for an fsync.
 
 use super::group::Group;
-use crate::formats::talk::Standing;
+use crate::formats::messages::Standing;
 use crate::time::{BootTime, Millis};
 
 /// The shortest gap in the file, so that usual leases cause no write.

@@ -55,8 +55,8 @@ pub fn promote(server: &mut Server) {
 }
 
 /// Lets a master take its next step, and returns its messages.
-pub fn step_of_talk(master: &mut Server, now: Now, question: u128) -> Vec<Message> {
-    let (_, effects) = master.step(now, Event::Protocol(ProtocolEvent::Talk(question)));
+pub fn advance(master: &mut Server, now: Now, question: u128) -> Vec<Message> {
+    let (_, effects) = master.step(now, Event::Protocol(ProtocolEvent::Advance(question)));
     let message = |(_, effect)| match effect {
         Effect::Message(bytes) => Message::decode(&bytes),
         _ => None,
@@ -73,7 +73,7 @@ pub fn take_note(master: &mut Server, now: Now) -> bool {
 }
 
 /// Lets a master take its next step, and take over the open page.
-pub fn talk(master: &mut Server, now: Now, question: u128) {
-    step_of_talk(master, now, question);
+pub fn advance_and_take_notes(master: &mut Server, now: Now, question: u128) {
+    advance(master, now, question);
     while take_note(master, now) {}
 }

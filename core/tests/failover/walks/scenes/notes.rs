@@ -46,7 +46,7 @@ fn own_notes_replace_the_files_only_without_a_gap() {
         server.step(NOW, Event::Protocol(ProtocolEvent::FilesLoaded));
         single::promote(&mut server);
         for _ in 0..2 {
-            single::talk(&mut server, NOW, 9);
+            single::advance_and_take_notes(&mut server, NOW, 9);
         }
         assert!(!server.engine.recovery().has_notes());
         let is_locked = |key: &str| server.at(0, key.as_bytes()).lock.is_some();
