@@ -17,7 +17,7 @@ fn path(server: &Server) -> PathBuf {
 /// Returns the gap that the server would have after a crash.
 fn written_gap_ms(server: &Server) -> u64 {
     let memory = Memory::decode(&fs::read(path(server)).expect("the server keeps a file"));
-    memory.and_then(|it| it.standing).expect("the file is valid").gap_ms
+    memory.and_then(|it| it.status).expect("the file is valid").gap_ms
 }
 
 /// Makes each write of the file fail, as a full disk does. Returns the folder that blocks the

@@ -2,38 +2,38 @@
 
 use super::confirm::MAX_REPLICAS;
 use super::group::Group;
-use super::notes::Offer;
-use crate::formats::messages::Standing;
+use super::notes::Header;
+use crate::formats::messages::Status;
 use crate::time::{BootTime, Millis};
 use std::collections::BTreeMap;
 
 /// The maximum number of answers to one question that a master keeps.
 const MAX_ANSWERS: usize = 16;
 
-/// Five years. See [`Witness::leases_until`].
+/// Five years. See [`Voter::leases_until`].
 const LONGEST_REAL_GAP: Millis = Millis::new(Millis::MAX.get() / 2);
 
 /// The group and the gap of a server. They decide whether and when the server can help to end a
 /// doubt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Witness {
+pub(super) struct Voter {
     pub group: Group,
     /// The time by which every lease that the server may have forgotten has ended.
     pub gap_until: BootTime,
 }
 
-impl Witness {
-    pub fn of(now: BootTime, standing: Standing) -> Self {
+impl Voter {
+    pub fn of(now: BootTime, status: Status) -> Self {
         // All servers without a gap get the same value, regardless of when they answered.
-        let gap_until = match standing.gap_ms {
+        let gap_until = match status.gap_ms {
             0 => BootTime::ZERO,
             gap_ms => now.after(Millis::new(gap_ms)),
         };
-        Self { group: standing.group, gap_until }
+        Self { group: status.group, gap_until }
     }
 
-    pub fn standing(self, now: BootTime) -> Standing {
-        Standing { group: self.group, gap_ms: now.until(self.gap_until).get() }
+    pub fn status(self, now: BootTime) -> Status {
+        Status { group: self.group, gap_ms: now.until(self.gap_until).get() }
     }
 
     /// Returns the end of the gap, or zero if the gap stands for no lease. Version 0.2.0 reads the
@@ -47,9 +47,9 @@ impl Witness {
 /// The answer of a replica to the latest question.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Heard {
-    pub witness: Witness,
+    pub voter: Voter,
     /// The notes that the master has not dealt with yet. The answer counts only without such notes.
-    pub notes: Option<Offer>,
+    pub notes: Option<Header>,
     /// Whether the replica has begun its link with a snapshot.
     pub has_loaded: bool,
     /// Whether an all-clear has named the replica.
@@ -110,7 +110,7 @@ impl Reason {
 
 /// The reason and the expected end of a doubt, for errors, INFO and the server log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Outlook {
+pub(crate) struct Estimate {
     pub reason: Reason,
     /// The time at which the doubt ends if the answers stay as they are.
     pub until: BootTime,
@@ -122,7 +122,7 @@ pub(super) struct Doubt {
     /// The time from which the master may close the doubt, or `None` if the doubt is closed.
     until: Option<BootTime>,
     /// Whether enough servers have vouched for `until`. Otherwise `until` is only a time-out.
-    has_witnesses: bool,
+    has_quorum: bool,
     question: Option<u128>,
     /// The answers by their nonces.
     answers: BTreeMap<u64, Heard>,
@@ -136,14 +136,14 @@ impl Doubt {
 
     /// Delays the time-out, because a lease that the master lacks may last until `end`.
     pub fn outlast(&mut self, end: BootTime) {
-        if self.is_open() && !self.has_witnesses {
+        if self.is_open() && !self.has_quorum {
             self.until = self.until.max(Some(end));
         }
     }
 
     pub fn close(&mut self) {
         self.until = None;
-        self.has_witnesses = false;
+        self.has_quorum = false;
     }
 
     pub fn is_open(&self) -> bool {
@@ -199,23 +199,23 @@ impl Doubt {
     }
 
     /// Shortens the doubt as far as the answers without notes allow.
-    pub fn count(&mut self, master: Witness) {
+    pub fn count(&mut self, master: Voter) {
         let counted = self.answers.values().filter(|heard| heard.notes.is_none());
         if let Some(end) = end_with(master, counted)
             && self.until.is_some_and(|until| end <= until)
         {
             self.until = Some(end);
-            self.has_witnesses = true;
+            self.has_quorum = true;
         }
     }
 
     /// Returns the time at which the doubt ends if the master takes all notes.
-    pub fn end_with_notes(&self, master: Witness) -> Option<BootTime> {
+    pub fn end_with_notes(&self, master: Voter) -> Option<BootTime> {
         end_with(master, self.answers.values())
     }
 
-    pub fn outlook(&self, now: BootTime, master: Witness) -> Outlook {
-        let servers = || self.answers.values().map(|heard| heard.witness).chain([master]);
+    pub fn estimate(&self, now: BootTime, master: Voter) -> Estimate {
+        let servers = || self.answers.values().map(|heard| heard.voter).chain([master]);
         let end = self.end_with_notes(master).filter(|end| now < *end);
         let reason = if end.is_some() {
             Reason::Crash
@@ -228,7 +228,7 @@ impl Doubt {
         } else {
             Reason::Silence
         };
-        Outlook { reason, until: end.map_or(self.until(), |end| end.min(self.until())) }
+        Estimate { reason, until: end.map_or(self.until(), |end| end.min(self.until())) }
     }
 
     /// Panics if the state is inconsistent.
@@ -237,16 +237,16 @@ impl Doubt {
         if self.is_open() {
             assert!(self.answers.values().all(|it| !it.is_cleared), "an all-clear came too early");
         } else {
-            assert!(!self.has_witnesses, "the next doubt would ignore longer gaps");
+            assert!(!self.has_quorum, "the next doubt would ignore longer gaps");
         }
     }
 }
 
 /// Returns the earliest time at which enough servers have no gap: two servers of one group, or
 /// three new servers. Unless the master is new, the two servers must be in the master's group.
-fn end_with<'a>(master: Witness, answers: impl Iterator<Item = &'a Heard>) -> Option<BootTime> {
-    let replicas = answers.map(|heard| heard.witness).filter(|it| master.group.accepts(it.group));
-    let mut servers: Vec<Witness> = replicas.chain([master]).collect();
+fn end_with<'a>(master: Voter, answers: impl Iterator<Item = &'a Heard>) -> Option<BootTime> {
+    let replicas = answers.map(|heard| heard.voter).filter(|it| master.group.accepts(it.group));
+    let mut servers: Vec<Voter> = replicas.chain([master]).collect();
     servers.sort_by_key(|it| it.gap_until);
     let is_enough = |last: usize| {
         let mut earlier = servers[..last].iter().map(|it| it.group);

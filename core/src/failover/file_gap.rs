@@ -4,7 +4,7 @@
 //! The gap is longer than necessary, because each write of the file stops the server for an fsync.
 
 use super::group::Group;
-use crate::formats::messages::Standing;
+use crate::formats::messages::Status;
 use crate::time::{BootTime, Millis};
 
 /// The shortest gap in the file, so that usual leases cause no write.
@@ -13,7 +13,7 @@ const MIN_GAP: Millis = Millis::new(60_000);
 #[derive(Debug)]
 pub(crate) struct FileGap {
     /// The content of the file, or `None` before the first write.
-    written: Option<Standing>,
+    written: Option<Status>,
     /// The longest lease that the server can store without rewriting the file.
     allowance: Millis,
     /// The latest time at which a lease has needed about as much as `allowance`.
@@ -41,7 +41,7 @@ impl FileGap {
         }
     }
 
-    pub fn written(&self) -> Option<Standing> {
+    pub fn written(&self) -> Option<Status> {
         self.written
     }
 
@@ -53,7 +53,7 @@ impl FileGap {
     pub fn review(
         &mut self,
         now: BootTime,
-        own: Standing,
+        own: Status,
         last_end: BootTime,
         longest_lease: Millis,
     ) -> bool {
@@ -61,7 +61,7 @@ impl FileGap {
             return false;
         }
         self.review_allowance(now, own.group, now.until(last_end), longest_lease);
-        let wanted = Standing { gap_ms: own.gap_ms.max(self.allowance.get()), ..own };
+        let wanted = Status { gap_ms: own.gap_ms.max(self.allowance.get()), ..own };
         let is_due = self.written.is_none_or(|written| {
             written.group != wanted.group
                 || written.gap_ms < wanted.gap_ms

@@ -3,7 +3,7 @@
 use crate::support::server::Server;
 use redis_lock_core::{
     AllClear, BootTime, Effect, Event, Found, Group, Memory, Message, Note, Now, ProtocolEvent,
-    Record, Settings, Standing, WallTime,
+    Record, Settings, Status, WallTime,
 };
 
 pub const NOW: Now = at(0);
@@ -28,7 +28,7 @@ pub fn replica(memory: &Memory, nonce: u64) -> Server {
 
 /// Returns a replica of [`GROUP`] that has neither notes nor a gap.
 pub fn member(nonce: u64) -> Server {
-    replica(&Memory::of(Standing { group: GROUP, gap_ms: 0 }), nonce)
+    replica(&Memory::of(Status { group: GROUP, gap_ms: 0 }), nonce)
 }
 
 /// Makes a replica begin `term`, which follows all terms with smaller numbers.

@@ -2,8 +2,7 @@
 
 use super::{Id, M, time};
 use redis_lock_core::{
-    AllClear, Answer, Content, Details, Dropping, Group, Message, Recovery, Stamp, Standing,
-    Summary,
+    AllClear, Answer, Content, Details, Dropping, Group, Message, Recovery, Stamp, Status, Summary,
 };
 
 /// A nonce that no server draws.
@@ -22,7 +21,7 @@ pub fn asker(question: u128) -> Id {
 
 /// Returns the answer of a replica that does not exist, and has neither notes nor a gap.
 pub fn answer(question: u128, group: Group) -> Answer {
-    let details = Details { standing: Standing { group, gap_ms: 0 }, ..Details::default() };
+    let details = Details { status: Status { group, gap_ms: 0 }, ..Details::default() };
     let content = Content::Summary(Summary::default(), Some(details));
     Answer { question, nonce: FOREIGN_NONCE, content }
 }
@@ -54,7 +53,7 @@ pub fn stamp_of_copy(recovery: &Recovery) -> Stamp {
 /// change count of a master, which messages cannot forge. Also does nothing if the messages would
 /// end a gap.
 pub fn set_stamp_of_copy(recovery: &mut Recovery, nonce: u64, stamp: Stamp) {
-    let Standing { group, gap_ms } = recovery.standing(time(0));
+    let Status { group, gap_ms } = recovery.status(time(0));
     match stamp {
         Stamp::Files => recovery.on_files(),
         Stamp::Frozen(place) if place.changes < u64::MAX && gap_ms == 0 => {

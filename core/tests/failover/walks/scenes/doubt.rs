@@ -167,7 +167,7 @@ fn a_new_master_is_alone_with_its_id_if_it_restarts_before_its_all_clear_arrives
     scene.absent = None;
     scene.recover();
     scene.group.restart(BEHIND, Restart::LostDisk);
-    scene.run_until(|scene| scene.group.standing(BEHIND).group != Group::New);
+    scene.run_until(|scene| scene.group.status(BEHIND).group != Group::New);
     scene.group.restart(BEHIND, Restart::Clean);
     scene.run_for(2_000);
     assert_eq!(scene.cause(), Some(Cause::Doubt(Reason::OtherGroup)));
@@ -179,11 +179,11 @@ fn a_new_master_is_alone_with_its_id_if_it_restarts_before_its_all_clear_arrives
 fn a_master_draws_a_new_id_if_no_replica_has_its_id() {
     let mut scene = Scene::new();
     scene.group.restart(FIRST_MASTER, Restart::OtherGroup);
-    let foreign = scene.group.standing(FIRST_MASTER).group;
+    let foreign = scene.group.status(FIRST_MASTER).group;
     scene.run_for(1_000);
     scene.group.ms += longest_lease(MAX_TTL).get();
     scene.recover();
-    let own = scene.group.standing(FIRST_MASTER).group;
+    let own = scene.group.status(FIRST_MASTER).group;
     assert!(matches!(own, Group::Id(_)) && own != foreign, "{own:?}");
-    assert_eq!([AHEAD, BEHIND].map(|id| scene.group.standing(id).group), [own; 2]);
+    assert_eq!([AHEAD, BEHIND].map(|id| scene.group.status(id).group), [own; 2]);
 }

@@ -6,7 +6,7 @@ use crate::failover::single::{self, NOW};
 use crate::failover::walks::group::Restart;
 use crate::support::server::Server;
 use redis_lock_core::{
-    Event, Found, Group, Hold, HoldSpec, Millis, Note, Options, ProtocolEvent, Settings, Standing,
+    Event, Found, Group, Hold, HoldSpec, Millis, Note, Options, ProtocolEvent, Settings, Status,
     Token, longest_lease,
 };
 
@@ -16,8 +16,8 @@ fn lease(minutes: u64) -> HoldSpec {
     HoldSpec { ttl: Millis::new(minutes * MINUTE_MS), ..USUAL }
 }
 
-fn written(server: &Server) -> Standing {
-    server.file.as_ref().and_then(|file| file.standing).expect("the file has been written")
+fn written(server: &Server) -> Status {
+    server.file.as_ref().and_then(|file| file.status).expect("the file has been written")
 }
 
 fn gaps_ms(scene: &Scene) -> [u64; 3] {
@@ -65,11 +65,11 @@ fn the_gap_is_less_than_a_minute_if_no_lease_can_be_that_long() {
 fn a_crash_leaves_the_group_and_the_gap_of_the_file() {
     let mut scene = Scene::new();
     scene.hold("k", "ann", lease(10));
-    let group = scene.group.standing(AHEAD).group;
+    let group = scene.group.status(AHEAD).group;
     // At the second start, the server has no hold from which it could derive the gap.
     for _ in 0..2 {
         scene.group.restart(AHEAD, Restart::Crash);
-        assert_eq!(scene.group.standing(AHEAD), Standing { group, gap_ms: 20 * MINUTE_MS });
+        assert_eq!(scene.group.status(AHEAD), Status { group, gap_ms: 20 * MINUTE_MS });
     }
 }
 
@@ -128,7 +128,7 @@ fn a_new_server_that_has_had_no_lock_has_no_gap_after_a_crash() {
     let mut scene = Scene::new();
     scene.group.restart(AHEAD, Restart::LostDisk);
     scene.group.restart(AHEAD, Restart::Crash);
-    assert_eq!(scene.group.standing(AHEAD), Standing { group: Group::New, gap_ms: 0 });
+    assert_eq!(scene.group.status(AHEAD), Status { group: Group::New, gap_ms: 0 });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::failover::single::{self, GROUP, NOW};
 use crate::support::server::{Command, Server};
 use redis_lock_core::{
-    Event, Found, Group, Hold, Memory, Millis, Note, Options, ProtocolEvent, Settings, Standing,
+    Event, Found, Group, Hold, Memory, Millis, Note, Options, ProtocolEvent, Settings, Status,
     Token,
 };
 
@@ -32,16 +32,16 @@ fn a_start_without_the_setting_turns_notes_into_a_gap() {
         .step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(&file), nonce: 3 }));
     server.step(NOW, Event::Configure(Settings { confirm_grants: true, ..Settings::default() }));
     server.step(NOW, Event::Protocol(ProtocolEvent::SwitchedOn(4)));
-    let standing = server.engine.recovery().standing(NOW.boot);
-    assert_eq!(standing, Standing { group: Group::New, gap_ms: LEASE_MS });
+    let status = server.engine.recovery().status(NOW.boot);
+    assert_eq!(status, Status { group: Group::New, gap_ms: LEASE_MS });
 }
 
 /// With a gap, the hold in the files may be one that the server has forgotten.
 #[test]
 fn own_notes_replace_the_files_only_without_a_gap() {
     for (gap_ms, expected) in [(0, [true, false]), (LEASE_MS, [true, true])] {
-        let standing = Some(Standing { group: GROUP, gap_ms });
-        let mut server = single::replica(&Memory { standing, ..file_with_a_hold() }, 3);
+        let status = Some(Status { group: GROUP, gap_ms });
+        let mut server = single::replica(&Memory { status, ..file_with_a_hold() }, 3);
         single::load(&mut server, &[note("filed", 8, Options::USUAL)]);
         server.step(NOW, Event::Protocol(ProtocolEvent::FilesLoaded));
         single::promote(&mut server);

@@ -5,7 +5,7 @@ use crate::failover::single::{GROUP, NOW};
 use crate::failover::walks::group::{Link, Restart};
 use crate::support::server::Server;
 use redis_lock_core::{
-    Cause, Event, Found, Group, Memory, ProtocolEvent, Reason, Settings, Standing, Unconfirmed,
+    Cause, Event, Found, Group, Memory, ProtocolEvent, Reason, Settings, Status, Unconfirmed,
 };
 
 fn switch_off_and_on(scene: &mut Scene, id: usize) {
@@ -27,7 +27,7 @@ fn a_master_that_gets_the_setting_is_new_and_in_doubt() {
 
     switch_off_and_on(&mut scene, BEHIND);
     assert_eq!(scene.cause(), None);
-    assert_eq!(scene.group.standing(BEHIND), Standing { group: Group::Any, gap_ms: 0 });
+    assert_eq!(scene.group.status(BEHIND), Status { group: Group::Any, gap_ms: 0 });
 }
 
 #[test]
@@ -42,20 +42,20 @@ fn off_and_on_at_the_master_ends_each_wait() {
         switch_off_and_on(&mut scene, BEHIND);
         scene.hold("other", "ann", USUAL);
         scene.recover();
-        let standing = scene.group.standing(BEHIND);
-        assert!(matches!(standing, Standing { group: Group::Id(_), gap_ms: 0 }), "{how:?}");
-        assert_eq!(scene.group.standing(AHEAD), standing, "{how:?}");
+        let status = scene.group.status(BEHIND);
+        assert!(matches!(status, Status { group: Group::Id(_), gap_ms: 0 }), "{how:?}");
+        assert_eq!(scene.group.status(AHEAD), status, "{how:?}");
     }
 }
 
 #[test]
 fn off_and_on_keeps_the_id_and_the_stamp() {
     let mut scene = Scene::new();
-    let before = scene.group.standing(FIRST_MASTER);
+    let before = scene.group.status(FIRST_MASTER);
     scene.hold("k", "ann", USUAL);
     for id in 0..3 {
         switch_off_and_on(&mut scene, id);
-        assert_eq!(scene.group.standing(id), before);
+        assert_eq!(scene.group.status(id), before);
     }
     scene.absent = Some(BEHIND);
     scene.give_back("k", "ann");
@@ -71,7 +71,7 @@ fn a_new_link_while_the_setting_is_off_makes_a_server_new() {
     scene.group.nodes[AHEAD].link = Link::Down;
     scene.recover();
     scene.switch(AHEAD, true);
-    assert_eq!(scene.group.standing(AHEAD).group, Group::New);
+    assert_eq!(scene.group.status(AHEAD).group, Group::New);
 }
 
 /// If the replica kept counting changes in its old term, the copies of later terms would seem to
@@ -95,10 +95,10 @@ fn a_replica_without_the_setting_follows_the_questions_but_does_not_answer() {
 #[test]
 fn the_gap_of_the_file_stays_if_the_setting_comes_after_the_start() {
     let mut server = Server::default();
-    let file = Memory::of(Standing { group: GROUP, gap_ms: 300 });
+    let file = Memory::of(Status { group: GROUP, gap_ms: 300 });
     server
         .step(NOW, Event::Protocol(ProtocolEvent::Start { found: Found::Memory(&file), nonce: 1 }));
     server.step(NOW, Event::Configure(Settings { confirm_grants: true, ..Settings::default() }));
     server.step(NOW, Event::Protocol(ProtocolEvent::SwitchedOn(2)));
-    assert_eq!(server.file, Some(Memory::of(Standing { group: Group::New, gap_ms: 300 })));
+    assert_eq!(server.file, Some(Memory::of(Status { group: Group::New, gap_ms: 300 })));
 }
