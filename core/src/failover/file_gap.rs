@@ -20,13 +20,13 @@ pub(crate) struct FileGap {
     needed_at: BootTime,
     /// Holds that end by this time need no review. If the server keeps no file, no hold needs a
     /// review.
-    covered_until: BootTime,
+    allowed_until: BootTime,
 }
 
 impl Default for FileGap {
     /// Returns the state of a server without confirmed grants, which keeps no file.
     fn default() -> Self {
-        Self { covered_until: BootTime::MAX, ..Self::unwritten() }
+        Self { allowed_until: BootTime::MAX, ..Self::unwritten() }
     }
 }
 
@@ -37,7 +37,7 @@ impl FileGap {
             written: None,
             allowance: Millis::ZERO,
             needed_at: BootTime::ZERO,
-            covered_until: BootTime::ZERO,
+            allowed_until: BootTime::ZERO,
         }
     }
 
@@ -45,8 +45,8 @@ impl FileGap {
         self.written
     }
 
-    pub fn covers(&self, last_end: BootTime) -> bool {
-        last_end <= self.covered_until
+    pub fn allows(&self, last_end: BootTime) -> bool {
+        last_end <= self.allowed_until
     }
 
     /// Returns whether the file must be written. All holds and notes of the server end by `last_end`.
@@ -57,7 +57,7 @@ impl FileGap {
         last_end: BootTime,
         longest_lease: Millis,
     ) -> bool {
-        if self.covered_until == BootTime::MAX {
+        if self.allowed_until == BootTime::MAX {
             return false;
         }
         self.review_allowance(now, own.group, now.until(last_end), longest_lease);
@@ -70,8 +70,8 @@ impl FileGap {
         if is_due {
             self.written = Some(wanted);
         }
-        self.covered_until = now.after(self.allowance);
-        debug_assert!(self.covers(last_end), "a hold outlasts the gap in the file");
+        self.allowed_until = now.after(self.allowance);
+        debug_assert!(self.allows(last_end), "a hold outlasts the gap in the file");
         debug_assert!(self.written.is_some_and(|it| it.group == own.group), "the group is old");
         debug_assert!(self.written.is_some_and(|it| it.gap_ms >= own.gap_ms), "the gap is short");
         is_due
@@ -80,7 +80,7 @@ impl FileGap {
     /// Panics if the server can store a lease that outlasts the gap in the file.
     pub fn check(&self) {
         let gap_ms = self.written.map_or(0, |it| it.gap_ms);
-        assert!(self.allowance.get() <= gap_ms, "the file does not cover the allowance");
+        assert!(self.allowance.get() <= gap_ms, "the allowance outlasts the gap in the file");
     }
 
     fn review_allowance(&mut self, now: BootTime, group: Group, lease: Millis, longest: Millis) {
