@@ -69,11 +69,11 @@ impl Engine {
         self.out.stats.period.filter(|_| self.role.is_master)
     }
 
-    /// Panics if the families do not count exactly the holds and waiters that have a tally.
+    /// Panics if the families do not count exactly the holds and waiters that have a gauge.
     pub(super) fn check_stats(&self) {
         let rows = self.out.stats.rows(BootTime::ZERO, &[]);
         let holders: u64 = rows.iter().map(|row| row.holders).sum();
-        assert_eq!(holders, self.locks.marked_holds(), "LOCK.STATS has wrong holders");
+        assert_eq!(holders, self.locks.timed_holds(), "LOCK.STATS has wrong holders");
         if self.role.is_master {
             let waiters: u64 = rows.iter().map(|row| row.waiters).sum();
             assert_eq!(waiters, self.queues.counted_waits(), "LOCK.STATS has wrong waiters");

@@ -19,21 +19,21 @@ const NEWEST: usize = 100;
 /// limits bound the time that the table spends on unusual keys.
 const MAX_NEW_PLACES: usize = 8;
 const MAX_PLACES: usize = 250;
-/// The maximum number of [`Tally`]s. A [`super::mark::Mark`] has 15 bits for the number of its
-/// tally.
-const MAX_TALLIES: usize = 8_192;
+/// The maximum number of [`Gauge`]s. A [`super::stopwatch::Stopwatch`] has 15 bits for the number of its
+/// gauge.
+const MAX_GAUGES: usize = 8_192;
 /// The size of the hash table.
 const BUCKETS: usize = 1_024;
 
-/// The number of a [`Tally`].
+/// The number of a [`Gauge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TallyId(pub(super) u16);
+pub(crate) struct GaugeId(pub(super) u16);
 
-/// Counts the present holders and waiters of a family. Holds and queues store the number of a tally,
+/// Counts the present holders and waiters of a family. Holds and queues store the number of a gauge,
 /// which stays the same when two families merge.
 #[derive(Debug)]
-pub(super) struct Tally {
-    /// The index of the family, or `None` if the tally is free.
+pub(super) struct Gauge {
+    /// The index of the family, or `None` if the gauge is free.
     pub family: Option<u8>,
     pub holders: u64,
     pub waiters: u64,
@@ -44,8 +44,8 @@ pub(super) struct Family {
     pub db: u32,
     pub name: Bytes,
     pub figures: Figures,
-    /// The tally for new holders and waiters.
-    tally: TallyId,
+    /// The gauge for new holders and waiters.
+    gauge: GaugeId,
 }
 
 /// The index of each family, at the hash of its name or in the next free bucket.
@@ -62,7 +62,7 @@ impl Default for Buckets {
 pub(super) struct Families {
     /// The families, the oldest first.
     pub all: Vec<Family>,
-    pub tallies: Vec<Tally>,
+    pub gauges: Vec<Gauge>,
     /// The operator's patterns.
     pub patterns: Vec<Bytes>,
     /// The places at which every word counts as an ID, the shortest prefix first.
@@ -75,10 +75,10 @@ pub(super) struct Families {
 }
 
 impl Families {
-    /// Returns the tally of a key's family, or `None` if there is no room for the family.
-    pub fn find(&mut self, db: u32, key: &[u8]) -> Option<TallyId> {
+    /// Returns the gauge of a key's family, or `None` if there is no room for the family.
+    pub fn find(&mut self, db: u32, key: &[u8]) -> Option<GaugeId> {
         set_family(&mut self.name, db, key, &self.patterns, &self.places);
-        self.tally_of_name(db).or_else(|| self.add(db))
+        self.gauge_of_name(db).or_else(|| self.add(db))
     }
 
     /// Returns the name of the family that counts a key now. Adds no family.
@@ -92,20 +92,20 @@ impl Families {
         Bytes::from(&*name)
     }
 
-    /// Returns a tally and the figures of its family.
-    pub fn get(&mut self, id: TallyId) -> Option<(&mut Tally, &mut Figures)> {
-        let tally = self.tallies.get_mut(usize::from(id.0)).certain()?;
-        let family = self.all.get_mut(usize::from(tally.family.certain()?)).certain()?;
-        Some((tally, &mut family.figures))
+    /// Returns a gauge and the figures of its family.
+    pub fn get(&mut self, id: GaugeId) -> Option<(&mut Gauge, &mut Figures)> {
+        let gauge = self.gauges.get_mut(usize::from(id.0)).certain()?;
+        let family = self.all.get_mut(usize::from(gauge.family.certain()?)).certain()?;
+        Some((gauge, &mut family.figures))
     }
 
     /// Forgets all figures, places and waiters. Only the families that have holders stay.
     pub fn clear(&mut self) {
         let mut has_holders = vec![false; self.all.len()];
-        for tally in &mut self.tallies {
-            tally.waiters = 0;
-            if let Some(index) = tally.family {
-                has_holders[usize::from(index)] |= tally.holders > 0;
+        for gauge in &mut self.gauges {
+            gauge.waiters = 0;
+            if let Some(index) = gauge.family {
+                has_holders[usize::from(index)] |= gauge.holders > 0;
             }
         }
         self.places.clear();
@@ -130,9 +130,9 @@ impl Families {
         Err(bucket)
     }
 
-    fn tally_of_name(&mut self, db: u32) -> Option<TallyId> {
+    fn gauge_of_name(&mut self, db: u32) -> Option<GaugeId> {
         let index = self.look_up(db).ok()?;
-        Some(self.all[usize::from(index)].tally)
+        Some(self.all[usize::from(index)].gauge)
     }
 
     pub fn is_pattern(&self, name: &[u8]) -> bool {
@@ -147,19 +147,19 @@ impl Families {
 
     /// Adds a family with the name in `self.name`, or merges it into another family.
     #[cold]
-    fn add(&mut self, db: u32) -> Option<TallyId> {
+    fn add(&mut self, db: u32) -> Option<GaugeId> {
         if !self.is_full
-            && let Some(tally) = self.make_room_and_add(db)
+            && let Some(gauge) = self.make_room_and_add(db)
         {
-            return Some(tally);
+            return Some(gauge);
         }
         self.is_full = true;
         self.name.set(b"*");
         let has_room = self.all.len() < MAX_FAMILIES;
-        self.tally_of_name(db).or_else(|| has_room.then(|| self.push(db))?)
+        self.gauge_of_name(db).or_else(|| has_room.then(|| self.push(db))?)
     }
 
-    fn make_room_and_add(&mut self, db: u32) -> Option<TallyId> {
+    fn make_room_and_add(&mut self, db: u32) -> Option<GaugeId> {
         let name = Bytes::from(&*self.name);
         let last_place = MAX_PLACES.min(self.places.len() + MAX_NEW_PLACES);
         while self.all.len() >= CROWDED {
@@ -169,27 +169,27 @@ impl Families {
             self.learn_place()?;
             self.name.set(&name);
             self.mask_name(db);
-            if let Some(tally) = self.tally_of_name(db) {
-                return Some(tally);
+            if let Some(gauge) = self.gauge_of_name(db) {
+                return Some(gauge);
             }
         }
         self.push(db)
     }
 
-    fn push(&mut self, db: u32) -> Option<TallyId> {
-        let tally = self.free_tally()?;
-        let family = Family { db, name: (*self.name).into(), figures: Figures::default(), tally };
-        self.tallies[usize::from(tally.0)].family = Some(self.insert(family));
-        Some(tally)
+    fn push(&mut self, db: u32) -> Option<GaugeId> {
+        let gauge = self.free_gauge()?;
+        let family = Family { db, name: (*self.name).into(), figures: Figures::default(), gauge };
+        self.gauges[usize::from(gauge.0)].family = Some(self.insert(family));
+        Some(gauge)
     }
 
-    fn free_tally(&mut self) -> Option<TallyId> {
-        let free = self.tallies.iter().position(|tally| tally.family.is_none());
-        if free.is_none() && self.tallies.len() < MAX_TALLIES {
-            self.tallies.push(Tally { family: None, holders: 0, waiters: 0 });
-            return Some(TallyId(self.tallies.len() as u16 - 1));
+    fn free_gauge(&mut self) -> Option<GaugeId> {
+        let free = self.gauges.iter().position(|gauge| gauge.family.is_none());
+        if free.is_none() && self.gauges.len() < MAX_GAUGES {
+            self.gauges.push(Gauge { family: None, holders: 0, waiters: 0 });
+            return Some(GaugeId(self.gauges.len() as u16 - 1));
         }
-        free.map(|index| TallyId(index as u16))
+        free.map(|index| GaugeId(index as u16))
     }
 
     /// Treats the words at the most crowded place as IDs, and merges the families that differ only
@@ -214,18 +214,18 @@ impl Families {
         Some(())
     }
 
-    /// Fills the empty table with the successor of each earlier family, and frees needless tallies.
+    /// Fills the empty table with the successor of each earlier family, and frees needless gauges.
     fn rebuild(&mut self, successors: impl Iterator<Item = Option<Family>>) {
         self.buckets = Buckets::default();
         let moved_to: Vec<Option<u8>> =
             successors.map(|family| family.map(|family| self.insert(family))).collect();
-        for (number, tally) in self.tallies.iter_mut().enumerate() {
-            let is_in_use = tally.holders > 0 || tally.waiters > 0;
+        for (number, gauge) in self.gauges.iter_mut().enumerate() {
+            let is_in_use = gauge.holders > 0 || gauge.waiters > 0;
             let is_needed = |index: &u8| {
-                is_in_use || usize::from(self.all[usize::from(*index)].tally.0) == number
+                is_in_use || usize::from(self.all[usize::from(*index)].gauge.0) == number
             };
-            tally.family =
-                tally.family.and_then(|old| moved_to[usize::from(old)]).filter(is_needed);
+            gauge.family =
+                gauge.family.and_then(|old| moved_to[usize::from(old)]).filter(is_needed);
         }
     }
 

@@ -3,7 +3,7 @@
 pub(crate) mod families;
 pub(crate) mod figures;
 pub(crate) mod histogram;
-pub(crate) mod mark;
 pub(crate) mod names;
 pub(crate) mod pattern;
 pub(crate) mod recorder;
+pub(crate) mod stopwatch;

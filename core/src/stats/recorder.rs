@@ -1,9 +1,9 @@
 //! Turns the beginning and the end of each hold and each wait into the figures of its family.
 
-use super::families::{Families, TallyId};
+use super::families::{Families, GaugeId};
 use super::figures::Figures;
-use super::mark::Mark;
 use super::names::shorten;
+use super::stopwatch::Stopwatch;
 use crate::containers::bytes::Bytes;
 use crate::locks::hold::{EndReason, Hold};
 use crate::locks::table::KeyRef;
@@ -28,7 +28,7 @@ pub(crate) enum HoldStart {
 /// A wait for one key that has ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EndedWait {
-    pub tally: TallyId,
+    pub gauge: GaugeId,
     pub began: BootTime,
     pub has_given_up: bool,
 }
@@ -73,45 +73,47 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Counts a live hold, and returns its mark.
-    pub fn begin_hold(&mut self, at: &KeyRef<'_>, source: HoldStart) -> Option<Mark> {
+    /// Counts a live hold, and returns its stopwatch.
+    pub fn begin_hold(&mut self, at: &KeyRef<'_>, source: HoldStart) -> Option<Stopwatch> {
         let id = self.families.find(at.db, at.key)?;
-        let (tally, figures) = self.families.get(id)?;
-        tally.holders += 1;
+        let (gauge, figures) = self.families.get(id)?;
+        gauge.holders += 1;
         match source {
             HoldStart::AtOnce => figures.grants += 1,
             HoldStart::Wait { has_connection: true, .. } => count_grant_after_wait(figures),
             // The client may have left or died, so the grant counts when the client claims it.
-            HoldStart::Wait { has_connection: false, .. } => return Mark::new(id, self.now, false),
+            HoldStart::Wait { has_connection: false, .. } => {
+                return Stopwatch::new(id, self.now, false);
+            }
             HoldStart::Copy => {}
         }
-        Mark::new(id, self.now, true)
+        Stopwatch::new(id, self.now, true)
     }
 
     /// Counts a request with which an owner has extended or claimed its hold.
     pub fn renew_hold(&mut self, hold: &mut Hold) {
-        if let Some(mark) = hold.mark
-            && let Some((_, figures)) = self.families.get(mark.tally())
+        if let Some(stopwatch) = hold.stopwatch
+            && let Some((_, figures)) = self.families.get(stopwatch.gauge())
         {
-            match mark.is_claimed() {
+            match stopwatch.is_claimed() {
                 true => figures.extensions += 1,
                 false => count_grant_after_wait(figures),
             }
-            hold.mark = mark.claimed();
+            hold.stopwatch = stopwatch.claimed();
         }
     }
 
-    /// Counts the end of an owner's right to the lock, and removes the mark.
+    /// Counts the end of an owner's right to the lock, and removes the stopwatch.
     pub fn end_hold(&mut self, key: &[u8], hold: &mut Hold, reason: EndReason) {
-        let Some(mark) = hold.mark.take() else { return };
-        let Some((tally, figures)) = self.families.get(mark.tally()) else { return };
-        debug_assert!(tally.holders > 0, "a hold has ended twice");
-        tally.holders = tally.holders.saturating_sub(1);
-        if !mark.is_claimed() || reason == EndReason::Undelivered {
+        let Some(stopwatch) = hold.stopwatch.take() else { return };
+        let Some((gauge, figures)) = self.families.get(stopwatch.gauge()) else { return };
+        debug_assert!(gauge.holders > 0, "a hold has ended twice");
+        gauge.holders = gauge.holders.saturating_sub(1);
+        if !stopwatch.is_claimed() || reason == EndReason::Undelivered {
             figures.gave_up += 1;
             return;
         }
-        let us = mark.held_us(self.now, hold.until);
+        let us = stopwatch.held_us(self.now, hold.until);
         figures.expired += u64::from(reason == EndReason::Expired);
         figures.holds.add(us);
         figures.keep_if_longest(us, key, &hold.owner);
@@ -120,7 +122,7 @@ impl Recorder {
     /// Moves the live holds of a lock to the family that its key has now. Returns the cost, as the
     /// number of holds that [`Recorder::inspect_hold`] could handle in the same time.
     pub fn refile(&mut self, db: u32, key: &[u8], holds: &mut [Hold]) -> usize {
-        if holds.iter().any(|hold| hold.mark.is_some())
+        if holds.iter().any(|hold| hold.stopwatch.is_some())
             && let Some(id) = self.families.find(db, key)
         {
             holds.iter_mut().for_each(|hold| self.move_hold(hold, id));
@@ -129,23 +131,23 @@ impl Recorder {
         (self.patterns().len() + 1) * (shorten(key).len() + 32) / 128
     }
 
-    fn move_hold(&mut self, hold: &mut Hold, id: TallyId) {
-        let Some(mark) = hold.mark else { return };
-        if let Some((tally, _)) = self.families.get(mark.tally()) {
-            tally.holders = tally.holders.saturating_sub(1);
+    fn move_hold(&mut self, hold: &mut Hold, id: GaugeId) {
+        let Some(stopwatch) = hold.stopwatch else { return };
+        if let Some((gauge, _)) = self.families.get(stopwatch.gauge()) {
+            gauge.holders = gauge.holders.saturating_sub(1);
         }
-        if let Some((tally, _)) = self.families.get(id) {
-            tally.holders += 1;
+        if let Some((gauge, _)) = self.families.get(id) {
+            gauge.holders += 1;
         }
-        hold.mark = mark.moved_to(id);
+        hold.stopwatch = stopwatch.moved_to(id);
     }
 
     /// Compares a hold that has not ended yet with the longest hold of its family.
     pub fn inspect_hold(&mut self, key: &[u8], hold: &Hold) {
-        if let Some(mark) = hold.mark.filter(|mark| mark.is_claimed())
-            && let Some((_, figures)) = self.families.get(mark.tally())
+        if let Some(stopwatch) = hold.stopwatch.filter(|stopwatch| stopwatch.is_claimed())
+            && let Some((_, figures)) = self.families.get(stopwatch.gauge())
         {
-            figures.keep_if_longest(mark.held_us(self.now, hold.until), key, &hold.owner);
+            figures.keep_if_longest(stopwatch.held_us(self.now, hold.until), key, &hold.owner);
         }
     }
 
@@ -158,25 +160,25 @@ impl Recorder {
         }
     }
 
-    /// Counts a waiter for a key. `known` is the tally of the other waiters. Returns the tally.
+    /// Counts a waiter for a key. `known` is the gauge of the other waiters. Returns the gauge.
     pub fn begin_wait(
         &mut self,
         db: u32,
         key: &[u8],
-        known: Option<TallyId>,
+        known: Option<GaugeId>,
         began: BootTime,
-    ) -> Option<TallyId> {
+    ) -> Option<GaugeId> {
         let id = known.or_else(|| self.families.find(db, key))?;
-        let (tally, figures) = self.families.get(id)?;
-        tally.waiters += 1;
+        let (gauge, figures) = self.families.get(id)?;
+        gauge.waiters += 1;
         figures.wait_balance_us -= i128::from(began.us_since(BootTime::ZERO));
         Some(id)
     }
 
     pub fn end_wait(&mut self, wait: EndedWait) {
-        let Some((tally, figures)) = self.families.get(wait.tally) else { return };
-        debug_assert!(tally.waiters > 0, "a wait has ended twice");
-        tally.waiters = tally.waiters.saturating_sub(1);
+        let Some((gauge, figures)) = self.families.get(wait.gauge) else { return };
+        debug_assert!(gauge.waiters > 0, "a wait has ended twice");
+        gauge.waiters = gauge.waiters.saturating_sub(1);
         figures.wait_balance_us += i128::from(self.now.us_since(BootTime::ZERO));
         figures.waits.add(self.now.us_since(wait.began));
         figures.gave_up += u64::from(wait.has_given_up);
@@ -221,10 +223,10 @@ impl Recorder {
                 rows[index].blocking_hold_us = rows[index].blocking_hold_us.max(us);
             }
         }
-        for tally in &self.families.tallies {
-            if let Some(index) = tally.family {
-                rows[usize::from(index)].holders += tally.holders;
-                rows[usize::from(index)].waiters += tally.waiters;
+        for gauge in &self.families.gauges {
+            if let Some(index) = gauge.family {
+                rows[usize::from(index)].holders += gauge.holders;
+                rows[usize::from(index)].waiters += gauge.waiters;
             }
         }
         // A family is empty if its holders have moved to another family.
@@ -243,9 +245,11 @@ impl Recorder {
     /// Returns the index of the family, and the age of the newest hold. The oldest hold would make
     /// a semaphore look stuck while its other permits change hands.
     fn newest_hold(&self, now: BootTime, holds: &[Hold]) -> Option<(usize, u64)> {
-        let age = |hold: &Hold| hold.mark.map(|mark| (mark, mark.held_us(now, hold.until)));
-        let (mark, us) = holds.iter().filter_map(age).min_by_key(|(_, us)| *us)?;
-        let index = self.families.tallies.get(usize::from(mark.tally().0))?.family?;
+        let age = |hold: &Hold| {
+            hold.stopwatch.map(|stopwatch| (stopwatch, stopwatch.held_us(now, hold.until)))
+        };
+        let (stopwatch, us) = holds.iter().filter_map(age).min_by_key(|(_, us)| *us)?;
+        let index = self.families.gauges.get(usize::from(stopwatch.gauge().0))?.family?;
         Some((index.into(), us))
     }
 }

@@ -1,4 +1,4 @@
-//! Maintains the marks with which LOCK.STATS measures holds.
+//! Maintains the stopwatches with which LOCK.STATS measures holds.
 
 use super::hold::{EndReason, Hold, Stage};
 use super::store::{Inspection, Locks};
@@ -21,10 +21,10 @@ impl Locks {
         let old = &mut lock.holds[index];
         match (old.stage(), hold.stage()) {
             (Stage::Live, Stage::Cooling) => stats.end_hold(at.key, old, EndReason::Outdated),
-            (Stage::Cooling, Stage::Live) => old.mark = stats.begin_hold(at, HoldStart::Copy),
+            (Stage::Cooling, Stage::Live) => old.stopwatch = stats.begin_hold(at, HoldStart::Copy),
             _ => {}
         }
-        hold.mark = old.mark;
+        hold.stopwatch = old.stopwatch;
         hold.channel.clone_from(&old.channel);
         hold
     }
@@ -68,9 +68,9 @@ impl Locks {
         cost
     }
 
-    pub fn marked_holds(&self) -> u64 {
+    pub fn timed_holds(&self) -> u64 {
         let holds = self.table.iter().flat_map(|(_, lock)| lock.holds.iter());
-        let marked = holds.filter(|hold| hold.mark.is_some());
-        marked.inspect(|hold| assert_eq!(hold.stage(), Stage::Live, "{hold:?}")).count() as u64
+        let timed = holds.filter(|hold| hold.stopwatch.is_some());
+        timed.inspect(|hold| assert_eq!(hold.stage(), Stage::Live, "{hold:?}")).count() as u64
     }
 }
