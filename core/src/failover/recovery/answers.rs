@@ -1,0 +1,36 @@
+//! Rules 4 and 7 on a replica: what it answers, and when it may forget its notes and its gap.
+
+use super::Recovery;
+use crate::failover::doubt::Voter;
+use crate::failover::notes::Notes;
+use crate::formats::messages::{Answer, Content, Details, Message};
+use crate::time::BootTime;
+
+impl Recovery {
+    /// On a replica: handles a message of the master, and returns the answer.
+    pub fn receive(&mut self, now: BootTime, message: &Message) -> Option<Answer> {
+        let (question, content) = match *message {
+            Message::Ask(question) => {
+                self.stamp.on_question(question);
+                let details = Details {
+                    stamp: self.notes.header().stamp,
+                    has_loaded: self.has_loaded,
+                    status: self.status(now),
+                    notes_ms: now.until(self.notes.until()).get(),
+                };
+                (question, Content::Summary(self.summary(now), Some(details)))
+            }
+            Message::Tell { question, nonce, page } if nonce == self.nonce => {
+                (question, Content::Page(page, self.notes.page(now, page)?))
+            }
+            Message::Clear(ref all_clear) if all_clear.nonces.contains(&self.nonce) => {
+                self.notes = Notes::default();
+                self.own = Voter { group: all_clear.group, gap_until: BootTime::ZERO };
+                self.stamp.on_all_clear(&all_clear.terms);
+                return None;
+            }
+            Message::Tell { .. } | Message::Clear(_) => return None,
+        };
+        Some(Answer { question, nonce: self.nonce, content })
+    }
+}

@@ -1,0 +1,157 @@
+//! Rule 6: which notes a master takes over, and whether they replace its copy.
+
+use super::Recovery;
+use crate::failover::confirm::MAX_REPLICAS;
+use crate::failover::group::Group;
+use crate::failover::notes::{Header, Note, Notes};
+use crate::failover::stamp::Stamp;
+use crate::failover::takeover::{Source, Takeover};
+use crate::formats::messages::{Answer, Content, Message};
+use crate::locks::hold::Hold;
+use crate::time::BootTime;
+use std::cmp::Reverse;
+
+impl Recovery {
+    /// Begins to take over the next set of notes, and returns their largest token. The caller must
+    /// then refuse all withheld replies except those of RELEASE, and issue only larger tokens. If a
+    /// replica's notes need a merge, they are taken over only if `may_merge` is true.
+    pub fn begin_takeover(&mut self, now: BootTime, may_merge: bool) -> Option<u64> {
+        if self.takeover.is_some() {
+            return None;
+        }
+        let (source, header) = match self.notes.is_empty() {
+            true => self.choose_notes(now, may_merge)?,
+            false => (Source::Master, self.notes.header()),
+        };
+        let token = header.token;
+        if self.stamp.covers(&header.stamp) {
+            self.drop_notes(source);
+        } else {
+            let is_replacing = self.gives_way(now, source, &header.stamp);
+            self.takeover = Some(Takeover::new(source, header, is_replacing));
+        }
+        Some(token)
+    }
+
+    /// Returns whether notes with this stamp replace the master's copy.
+    fn gives_way(&self, now: BootTime, source: Source, stamp: &Stamp) -> bool {
+        // The server's files may have leases that these notes lack. The notes may replace the
+        // loaded locks only if those leases are remembered elsewhere.
+        let are_files_spare = match source {
+            Source::Master => self.own.group != Group::New && self.own.gap_until <= now,
+            // A replica that has not loaded a snapshot has no notes. If the master dropped the
+            // locks from its files, that replica would lose them too.
+            Source::Replica(_) => {
+                self.doubt.answers().values().filter(|it| it.has_loaded).count() >= MAX_REPLICAS
+            }
+        };
+        stamp.replaces(&self.stamp) && (self.stamp != Stamp::Files || are_files_spare)
+    }
+
+    /// Returns the notes of a replica that can end the doubt.
+    fn choose_notes(&self, now: BootTime, may_merge: bool) -> Option<(Source, Header)> {
+        if self.doubt.until() <= now {
+            return None;
+        }
+        // A merge can block keys and cost holders their locks. The master therefore merges only
+        // when the merge would end the doubt. Before then, the other replica may answer, and show
+        // which copy is newer.
+        let is_merge_due =
+            may_merge && self.doubt.end_with_notes(self.own).is_some_and(|end| end <= now);
+        let mut choices = Vec::new();
+        for (nonce, heard) in self.doubt.answers() {
+            let Some(header) = &heard.notes else { continue };
+            let source = Source::Replica(*nonce);
+            let has_order =
+                self.stamp.covers(&header.stamp) || self.gives_way(now, source, &header.stamp);
+            if self.own.group.accepts(heard.voter.group) && (has_order || is_merge_due) {
+                // The notes with the larger token are newer, so fewer of their locks have been
+                // released since.
+                let rank = (!has_order, heard.voter.gap_until, Reverse(header.token));
+                choices.push((rank, source, header));
+            }
+        }
+        let (_, source, header) = choices.into_iter().min_by_key(|(rank, ..)| *rank)?;
+        Some((source, header.clone()))
+    }
+
+    /// Returns whether the notes of the current takeover replace the master's copy. Otherwise
+    /// [`crate::Merge`] applies.
+    pub fn is_replacing(&self) -> bool {
+        self.takeover.as_ref().is_some_and(Takeover::is_replacing)
+    }
+
+    /// Opens the next page after the last note of a page. If a replica has that page, returns the
+    /// message that requests the page.
+    pub fn turn_page(&mut self, now: BootTime) -> Option<Message> {
+        let takeover = self.takeover.as_mut()?;
+        let page = takeover.turn_page()?;
+        match takeover.source {
+            Source::Master => {
+                takeover.open(now, page, &self.notes.page(now, page)?);
+                None
+            }
+            Source::Replica(nonce) => {
+                Some(Message::Tell { question: self.doubt.question()?, nonce, page })
+            }
+        }
+    }
+
+    /// Returns the request for the page that has not arrived.
+    pub fn missing_page(&self) -> Option<Message> {
+        let takeover = self.takeover.as_ref()?;
+        let Source::Replica(nonce) = takeover.source else { return None };
+        Some(Message::Tell { question: self.doubt.question()?, nonce, page: takeover.missing()? })
+    }
+
+    /// Returns whether an answer is a page that the current takeover has already got.
+    pub(crate) fn is_duplicate(&self, answer: &Answer) -> bool {
+        let Content::Page(number, _) = answer.content else { return false };
+        self.takeover.as_ref().is_some_and(|it| it.has_arrived(number))
+    }
+
+    /// Returns whether the master can go on with a takeover without another answer.
+    pub fn can_take_notes(&self) -> bool {
+        self.takeover.as_ref().is_some_and(|it| !it.awaits_page())
+    }
+
+    /// Returns the note that [`Recovery::take_note`] returns next.
+    pub fn next_note(&self) -> Option<&Note> {
+        self.takeover.as_ref()?.next_note()
+    }
+
+    /// Returns the next note of the open page.
+    pub fn take_note(&mut self) -> Option<Note> {
+        self.takeover.as_mut()?.take_note()
+    }
+
+    /// Returns whether the caller has taken the last note of the last page.
+    pub fn has_all_notes(&self) -> bool {
+        self.takeover.as_ref().is_some_and(Takeover::has_all_notes)
+    }
+
+    /// Returns whether a hold is older than the notes but missing from them. The lock may have had
+    /// another holder since, so the owner must not get the hold's token again.
+    pub fn lacks(&self, key: &[u8], hold: &Hold) -> bool {
+        self.takeover.as_ref().is_some_and(|it| it.lacks(key, hold))
+    }
+
+    /// Ends a takeover that has all notes.
+    pub fn end_takeover(&mut self) {
+        debug_assert!(self.has_all_notes(), "the takeover is not complete");
+        if let Some(takeover) = self.takeover.take_if(|it| it.has_all_notes()) {
+            self.stamp = takeover.stamp;
+            self.drop_notes(takeover.source);
+        }
+    }
+
+    fn drop_notes(&mut self, source: Source) {
+        match source {
+            Source::Master => self.notes = Notes::default(),
+            Source::Replica(nonce) => {
+                self.doubt.drop_notes(nonce);
+                self.count_answers();
+            }
+        }
+    }
+}
