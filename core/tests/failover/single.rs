@@ -66,7 +66,8 @@ pub fn advance(master: &mut Server, now: Now, question: u128) -> Vec<Message> {
 
 /// Applies the next note. Returns false if there is none.
 pub fn take_note(master: &mut Server, now: Now) -> bool {
-    let Some(note) = master.engine.recovery().next_note().cloned() else { return false };
+    let Some(takeover) = master.engine.recovery().takeover() else { return false };
+    let Some(note) = takeover.next_note().cloned() else { return false };
     let at = (note.db < DATABASES).then(|| master.at(note.db, &note.key));
     master.step(now, Event::Protocol(ProtocolEvent::ApplyNote(at)));
     true

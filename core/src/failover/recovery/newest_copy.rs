@@ -3,11 +3,10 @@
 use super::Recovery;
 use crate::failover::confirm::MAX_REPLICAS;
 use crate::failover::group::Group;
-use crate::failover::notes::{Header, Note, Notes};
+use crate::failover::notes::{Header, Notes};
 use crate::failover::stamp::Stamp;
 use crate::failover::takeover::{Source, Takeover};
 use crate::formats::messages::{Answer, Content, Message};
-use crate::locks::hold::Hold;
 use crate::time::BootTime;
 use std::cmp::Reverse;
 
@@ -75,10 +74,14 @@ impl Recovery {
         Some((source, header.clone()))
     }
 
-    /// Returns whether the notes of the current takeover replace the master's copy. Otherwise
-    /// [`crate::Merge`] applies.
-    pub fn is_replacing(&self) -> bool {
-        self.takeover.as_ref().is_some_and(Takeover::is_replacing)
+    /// Returns the takeover that has begun and has not ended.
+    pub fn takeover(&self) -> Option<&Takeover> {
+        self.takeover.as_ref()
+    }
+
+    /// Returns the takeover, so that the caller can take its notes.
+    pub fn takeover_mut(&mut self) -> Option<&mut Takeover> {
+        self.takeover.as_mut()
     }
 
     /// Opens the next page after the last note of a page. If a replica has that page, returns the
@@ -98,7 +101,7 @@ impl Recovery {
     }
 
     /// Returns the request for the page that has not arrived.
-    pub fn missing_page(&self) -> Option<Message> {
+    pub(crate) fn missing_page(&self) -> Option<Message> {
         let takeover = self.takeover.as_ref()?;
         let Source::Replica(nonce) = takeover.source else { return None };
         Some(Message::Tell { question: self.doubt.question()?, nonce, page: takeover.missing()? })
@@ -110,35 +113,10 @@ impl Recovery {
         self.takeover.as_ref().is_some_and(|it| it.has_arrived(number))
     }
 
-    /// Returns whether the master can go on with a takeover without another answer.
-    pub fn can_take_notes(&self) -> bool {
-        self.takeover.as_ref().is_some_and(|it| !it.awaits_page())
-    }
-
-    /// Returns the note that [`Recovery::take_note`] returns next.
-    pub fn next_note(&self) -> Option<&Note> {
-        self.takeover.as_ref()?.next_note()
-    }
-
-    /// Returns the next note of the open page.
-    pub fn take_note(&mut self) -> Option<Note> {
-        self.takeover.as_mut()?.take_note()
-    }
-
-    /// Returns whether the caller has taken the last note of the last page.
-    pub fn has_all_notes(&self) -> bool {
-        self.takeover.as_ref().is_some_and(Takeover::has_all_notes)
-    }
-
-    /// Returns whether a hold is older than the notes but missing from them. The lock may have had
-    /// another holder since, so the owner must not get the hold's token again.
-    pub fn lacks(&self, key: &[u8], hold: &Hold) -> bool {
-        self.takeover.as_ref().is_some_and(|it| it.lacks(key, hold))
-    }
-
     /// Ends a takeover that has all notes.
     pub fn end_takeover(&mut self) {
-        debug_assert!(self.has_all_notes(), "the takeover is not complete");
+        let is_complete = self.takeover().is_some_and(Takeover::has_all_notes);
+        debug_assert!(is_complete, "the takeover is not complete");
         if let Some(takeover) = self.takeover.take_if(|it| it.has_all_notes()) {
             self.stamp = takeover.stamp;
             self.drop_notes(takeover.source);

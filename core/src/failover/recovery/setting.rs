@@ -25,7 +25,7 @@ impl Recovery {
     }
 
     /// The server gets a new role or a new link, or drops its data, while the setting is off.
-    pub fn on_unwatched_change(&mut self) {
+    pub(crate) fn on_unwatched_change(&mut self) {
         self.switch = Switch::Unwatched;
     }
 

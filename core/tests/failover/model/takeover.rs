@@ -6,12 +6,12 @@ use super::forge;
 use super::hold::{KEY, SmallHold};
 use super::replication::Change;
 use super::{Id, Part, Setup, Strict, World};
-use redis_lock_core::{Hold, Merge};
+use redis_lock_core::{Hold, Merge, Note, Takeover};
 
 impl World {
     /// Begins a takeover, turns a page, or ends the takeover.
     pub(super) fn take_over(&mut self, setup: &Setup, id: Id) {
-        if self.at(id).recovery.has_all_notes() {
+        if self.has_all_notes(id) {
             self.compare_with_notes(setup, id);
             self.end_takeover(setup, id);
             return;
@@ -22,15 +22,28 @@ impl World {
         if let Some(token) = self.edit(id).recovery.begin_takeover(now, true) {
             let server = self.edit(id);
             server.largest_token = server.largest_token.max(token as u8);
-            let is_merge = server.recovery.can_take_notes() && !server.recovery.is_replacing();
+            let takeover = server.recovery.takeover();
+            let is_merge = takeover.is_some_and(|it| it.can_go_on() && !it.is_replacing());
             self.clients.is_excused |= is_merge && setup.strict == Strict::UntilMerge;
             self.refuse_before_notes(setup, id);
         }
         match self.edit(id).recovery.turn_page(now) {
             Some(message) => self.apply(setup, id, Some(Change::Message(message))),
             None if setup.has(Part::OwnNotes) => self.take_page(setup, id),
-            None => drop(self.edit(id).recovery.take_note()),
+            None => drop(self.take_note(id)),
         }
+    }
+
+    pub(super) fn has_all_notes(&self, id: Id) -> bool {
+        self.at(id).recovery.takeover().is_some_and(Takeover::has_all_notes)
+    }
+
+    fn is_replacing(&self, id: Id) -> bool {
+        self.at(id).recovery.takeover().is_some_and(Takeover::is_replacing)
+    }
+
+    fn take_note(&mut self, id: Id) -> Option<Note> {
+        self.edit(id).recovery.takeover_mut()?.take_note()
     }
 
     fn refuse_before_notes(&mut self, setup: &Setup, id: Id) {
@@ -44,11 +57,11 @@ impl World {
 
     /// Applies the notes of the open page, if there is one.
     pub(super) fn take_page(&mut self, setup: &Setup, id: Id) {
-        while let Some(note) = self.edit(id).recovery.take_note() {
+        while let Some(note) = self.take_note(id) {
             if self.is_released(setup, id, SmallHold::of(&note.hold).owner) {
                 continue;
             }
-            let new = match self.at(id).recovery.is_replacing() {
+            let new = match self.is_replacing(id) {
                 true => Some(SmallHold::of(&note.hold)),
                 false => merge(setup, self.hold(id), note.hold),
             };
@@ -73,9 +86,9 @@ impl World {
 
     /// Ends or cools a hold that the notes lack.
     fn compare_with_notes(&mut self, setup: &Setup, id: Id) {
-        let recovery = &self.at(id).recovery;
-        let Some(hold) = self.hold(id).filter(|it| recovery.lacks(KEY, &it.real())) else { return };
-        let (part, new) = match recovery.is_replacing() {
+        let takeover = self.at(id).recovery.takeover().expect("the master has all notes");
+        let Some(hold) = self.hold(id).filter(|it| takeover.lacks(KEY, &it.real())) else { return };
+        let (part, new) = match takeover.is_replacing() {
             true => (Part::MissingHoldEnds, None),
             false => (Part::MissingHoldCools, Some(SmallHold { is_cooling: true, ..hold })),
         };
@@ -86,9 +99,10 @@ impl World {
 
     fn end_takeover(&mut self, setup: &Setup, id: Id) {
         let now = self.now();
+        let is_replacing = self.is_replacing(id);
         let server = self.edit(id);
         let wrong_stamp = match setup.without {
-            _ if server.recovery.is_replacing() => None,
+            _ if is_replacing => None,
             Some(Part::MergeDropsOwnStamp) => Some(forge::stamp_of_copy(&server.recovery)),
             Some(Part::MergeDropsNotedStamp) => Some(server.recovery.memory(now).stamp),
             _ => None,

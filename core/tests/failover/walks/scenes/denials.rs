@@ -73,7 +73,9 @@ fn a_long_doubt_and_a_takeover_refuse_instead_of_denying() {
     assert_eq!(causes, [Some(Cause::Doubt(Reason::Silence)); 3]);
 
     scene.group.follow(AHEAD, BEHIND);
-    scene.run_until(|scene| scene.engine(BEHIND).recovery().is_replacing());
+    scene.run_until(|scene| {
+        scene.engine(BEHIND).recovery().takeover().is_some_and(|it| it.is_replacing())
+    });
     let clients = ask_about_hold(&mut scene, token);
     assert_eq!(clients.map(|it| cause_of(scene.reply(it))), [Some(Cause::Notes); 3]);
 }
