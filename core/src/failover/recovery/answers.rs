@@ -11,6 +11,7 @@ impl Recovery {
     pub fn receive(&mut self, now: BootTime, message: &Message) -> Option<Answer> {
         let (question, content) = match *message {
             Message::Ask(question) => {
+                // The term begins here in the stream, so both replicas count from the same change.
                 self.stamp.on_question(question);
                 let details = Details {
                     stamp: self.notes.header().stamp,
@@ -20,9 +21,13 @@ impl Recovery {
                 };
                 (question, Content::Summary(self.summary(now), Some(details)))
             }
+            // Both replicas get each message, and the master wants the page of only one.
             Message::Tell { question, nonce, page } if nonce == self.nonce => {
                 (question, Content::Page(page, self.notes.page(now, page)?))
             }
+            // The master knows every lease, and has sent its holds down the stream before this
+            // message. So this replica has them too, and needs neither notes nor a gap. A replica
+            // that is not named keeps both, because the master has not heard of its notes.
             Message::Clear(ref all_clear) if all_clear.nonces.contains(&self.nonce) => {
                 self.notes = Notes::default();
                 self.own = Voter { group: all_clear.group, gap_until: BootTime::ZERO };

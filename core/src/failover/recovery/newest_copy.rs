@@ -1,4 +1,17 @@
 //! Rule 6: which notes a master takes over, and whether they replace its copy.
+//!
+//! If one copy lacks a hold of another, it has either missed the grant or seen the release. Stamps
+//! tell which. The newer copy then wins whole, so holders keep their locks and released locks stay
+//! free. Without an order, the master must assume a missed grant, and merges the copies.
+//!
+//! A takeover has four steps:
+//!
+//! 1. [`Recovery::begin_takeover`] chooses the notes.
+//! 2. [`Recovery::turn_page`] gets a page, and the caller applies each [`Takeover::take_note`].
+//! 3. After [`Takeover::has_all_notes`], the caller deals with each hold that [`Takeover::lacks`].
+//! 4. [`Recovery::end_takeover`] gives the copy its new stamp, and lets the answer count.
+//!
+//! Meanwhile the master grants and extends nothing, because the next note could contradict it.
 
 use super::Recovery;
 use crate::failover::confirm::MAX_REPLICAS;
@@ -11,9 +24,12 @@ use crate::time::BootTime;
 use std::cmp::Reverse;
 
 impl Recovery {
-    /// Begins to take over the next set of notes, and returns their largest token. The caller must
-    /// then refuse all withheld replies except those of RELEASE, and issue only larger tokens. If a
-    /// replica's notes need a merge, they are taken over only if `may_merge` is true.
+    /// Begins to take over the next set of notes, and returns their largest token. If a replica's
+    /// notes need a merge, they are taken over only if `may_merge` is true.
+    ///
+    /// The caller must then issue only larger tokens, because a client may have seen that one. It
+    /// must also refuse all withheld replies except those of RELEASE, because it has decided them
+    /// without the notes.
     pub fn begin_takeover(&mut self, now: BootTime, may_merge: bool) -> Option<u64> {
         if self.takeover.is_some() {
             return None;
@@ -33,13 +49,23 @@ impl Recovery {
     }
 
     /// Returns whether notes with this stamp replace the master's copy.
+    ///
+    /// A newer stamp is enough, unless the master's copy comes from its files. Every stamp covers
+    /// such a copy, but the files can still have a lease that the notes lack. For example:
+    ///
+    /// 1. The master M grants Bob the lock. The replica R1 confirms that, and R2 lags behind.
+    /// 2. M crashes, and loads an RDB file with Bob's hold.
+    /// 3. R1 continues the stream, so it takes no notes. R2 loads a snapshot, and its notes lack
+    ///    Bob's hold.
+    ///
+    /// If those notes replaced the files, M would end Bob's hold, and R1 would apply that end. No
+    /// server would know his lease, although R1 and R2 have no gap. So M merges instead. Only if
+    /// both replicas have loaded a snapshot is everything that they knew in their notes.
     fn gives_way(&self, now: BootTime, source: Source, stamp: &Stamp) -> bool {
-        // The server's files may have leases that these notes lack. The notes may replace the
-        // loaded locks only if those leases are remembered elsewhere.
         let are_files_spare = match source {
+            // The notes of a member without a gap have all that it knew. A new server, or one with
+            // a gap, makes no such promise.
             Source::Master => self.own.group != Group::New && self.own.gap_until <= now,
-            // A replica that has not loaded a snapshot has no notes. If the master dropped the
-            // locks from its files, that replica would lose them too.
             Source::Replica(_) => {
                 self.doubt.answers().values().filter(|it| it.has_loaded).count() >= MAX_REPLICAS
             }
@@ -49,6 +75,7 @@ impl Recovery {
 
     /// Returns the notes of a replica that can end the doubt.
     fn choose_notes(&self, now: BootTime, may_merge: bool) -> Option<(Source, Header)> {
+        // After the doubt, the master has every lease in use. Notes could only add dead ones.
         if self.doubt.until() <= now {
             return None;
         }
@@ -64,8 +91,9 @@ impl Recovery {
             let has_order =
                 self.stamp.covers(&header.stamp) || self.gives_way(now, source, &header.stamp);
             if self.own.group.accepts(heard.voter.group) && (has_order || is_merge_due) {
-                // The notes with the larger token are newer, so fewer of their locks have been
-                // released since.
+                // Notes with an order come first, because they cost no holder its lock. Next is the
+                // replica whose gap ends first, because it ends the doubt soonest. Last, the notes
+                // with the larger token are newer, so fewer of their locks have been released since.
                 let rank = (!has_order, heard.voter.gap_until, Reverse(header.token));
                 choices.push((rank, source, header));
             }
@@ -113,7 +141,8 @@ impl Recovery {
         self.takeover.as_ref().is_some_and(|it| it.has_arrived(number))
     }
 
-    /// Ends a takeover that has all notes.
+    /// Ends a takeover that has all notes. The copy gets its new stamp only now, because half a
+    /// takeover covers nothing new.
     pub fn end_takeover(&mut self) {
         let is_complete = self.takeover().is_some_and(Takeover::has_all_notes);
         debug_assert!(is_complete, "the takeover is not complete");
