@@ -1,4 +1,7 @@
 //! Rule 4: a master is in doubt until it has heard from two servers that have forgotten nothing.
+//!
+//! Two of the three servers have stored each lease in use, and any two servers include one of those.
+//! Two such servers are a *quorum*. One is too few, because it can be the one that missed the grant.
 
 use super::confirm::MAX_REPLICAS;
 use super::group::Group;
@@ -7,14 +10,15 @@ use crate::formats::messages::Status;
 use crate::time::{BootTime, Millis};
 use std::collections::BTreeMap;
 
-/// The maximum number of answers to one question that a master keeps.
+/// The maximum number of answers to one question that a master keeps. A group has only two
+/// replicas, but each load gives one a new nonce, and replicas can have replicas.
 const MAX_ANSWERS: usize = 16;
 
 /// Five years. See [`Voter::leases_until`].
 const LONGEST_REAL_GAP: Millis = Millis::new(Millis::MAX.get() / 2);
 
-/// The group and the gap of a server. They decide whether and when the server can help to end a
-/// doubt.
+/// A server's [`Status`] on the local clock. It decides whether and when the server can be part of a
+/// quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Voter {
     pub group: Group,
@@ -48,7 +52,8 @@ impl Voter {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Heard {
     pub voter: Voter,
-    /// The notes that the master has not dealt with yet. The answer counts only without such notes.
+    /// The notes that the master has not dealt with yet. The answer counts only without such notes,
+    /// because the master must have the replica's leases, and not only know that they exist.
     pub notes: Option<Header>,
     /// Whether the replica has begun its link with a snapshot.
     pub has_loaded: bool,
@@ -121,10 +126,14 @@ pub(crate) struct Estimate {
 pub(super) struct Doubt {
     /// The time from which the master may close the doubt, or `None` if the doubt is closed.
     until: Option<BootTime>,
-    /// Whether enough servers have vouched for `until`. Otherwise `until` is only a time-out.
+    /// Whether a quorum has vouched for `until`. Otherwise `until` is only a time-out. Is false
+    /// while the doubt is closed.
     has_quorum: bool,
+    /// The latest question since the doubt began. It outlives the doubt, so that a replica that
+    /// answers late still gets its all-clear.
     question: Option<u128>,
-    /// The answers by their nonces.
+    /// The answers to `question`, by their nonces, so that a repeated answer counts once. No answer
+    /// is cleared while the doubt is open.
     answers: BTreeMap<u64, Heard>,
 }
 
@@ -134,7 +143,8 @@ impl Doubt {
         *self = Self { until: self.until.max(Some(until)), ..Self::default() };
     }
 
-    /// Delays the time-out, because a lease that the master lacks may last until `end`.
+    /// Delays the time-out, because a lease that the master lacks may last until `end`. A quorum
+    /// knows that lease or has outlasted it, so the end that a quorum has set stays.
     pub fn outlast(&mut self, end: BootTime) {
         if self.is_open() && !self.has_quorum {
             self.until = self.until.max(Some(end));
@@ -198,7 +208,8 @@ impl Doubt {
         nonces
     }
 
-    /// Shortens the doubt as far as the answers without notes allow.
+    /// Shortens the doubt as far as the answers without notes allow. It never lengthens the doubt,
+    /// because every old lease has ended by the time-out.
     pub fn count(&mut self, master: Voter) {
         let counted = self.answers.values().filter(|heard| heard.notes.is_none());
         if let Some(end) = end_with(master, counted)
@@ -244,6 +255,21 @@ impl Doubt {
 
 /// Returns the earliest time at which enough servers have no gap: two servers of one group, or
 /// three new servers. Unless the master is new, the two servers must be in the master's group.
+///
+/// A server counts from the end of its gap. So the function sorts the servers by that time, and finds
+/// the first one that completes a quorum with those before it. For example, the gap of the master M
+/// ends in 60 seconds, R1 has no gap, and the gap of R2 ends in 20 seconds:
+///
+/// | groups of M, R1, R2 | quorum | end |
+/// |---|---|---|
+/// | A, A, A | R1 and R2 | in 20 seconds |
+/// | A, A, B | R1 and M | in 60 seconds |
+/// | A, B, B | none, because group B never had the leases of M | `None` |
+/// | new, A, A | R1 and R2, because M has lost its ID with its disk | in 20 seconds |
+/// | new, new, new | all three | in 60 seconds |
+/// | new, new, A | none | `None` |
+///
+/// Two new servers are too few, because they can stand in for the very two that knew a lease.
 fn end_with<'a>(master: Voter, answers: impl Iterator<Item = &'a Heard>) -> Option<BootTime> {
     let replicas = answers.map(|heard| heard.voter).filter(|it| master.group.accepts(it.group));
     let mut servers: Vec<Voter> = replicas.chain([master]).collect();

@@ -1,5 +1,8 @@
 //! Rule 2: the file of a running server contains the gap that the server will have after a crash.
 //!
+//! A crash leaves no time to write anything, so the gap must be there before a lease leaves the server.
+//! The file has a duration, which begins at the next start. It therefore stays true without a rewrite.
+//!
 //! The gap in the file outlasts the server's own gap, its notes, and each hold that it has stored.
 //! The gap is longer than necessary, because each write of the file stops the server for an fsync.
 
@@ -14,7 +17,8 @@ const MIN_GAP: Millis = Millis::new(60_000);
 pub(crate) struct FileGap {
     /// The content of the file, or `None` before the first write.
     written: Option<Status>,
-    /// The longest lease that the server can store without rewriting the file.
+    /// The longest lease that the server can store without rewriting the file. It never exceeds
+    /// the gap in `written`.
     allowance: Millis,
     /// The latest time at which a lease has needed about as much as `allowance`.
     needed_at: BootTime,
@@ -45,6 +49,8 @@ impl FileGap {
         self.written
     }
 
+    /// Returns whether the file is certainly long enough for holds that end by `last_end`. Each
+    /// engine step asks this, so it is one comparison.
     pub fn allows(&self, last_end: BootTime) -> bool {
         last_end <= self.allowed_until
     }
@@ -62,6 +68,8 @@ impl FileGap {
         }
         self.review_allowance(now, own.group, now.until(last_end), longest_lease);
         let wanted = Status { gap_ms: own.gap_ms.max(self.allowance.get()), ..own };
+        // A short gap is unsafe. A long one only delays grants after a crash, so it is tolerated up
+        // to twice the need.
         let is_due = self.written.is_none_or(|written| {
             written.group != wanted.group
                 || written.gap_ms < wanted.gap_ms
