@@ -11,7 +11,7 @@ use crate::time::{BootTime, Millis};
 use std::collections::BTreeMap;
 
 /// The maximum number of answers to one question that a master keeps. A group has only two
-/// replicas, but each load gives one a new nonce, and replicas can have replicas.
+/// replicas, so this only limits the memory.
 const MAX_ANSWERS: usize = 16;
 
 /// Five years. See [`Voter::leases_until`].

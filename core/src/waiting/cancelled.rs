@@ -1,4 +1,7 @@
 //! Requests that the server must refuse, because their owner cancelled them before they arrived.
+//!
+//! A client that gives up may send its RELEASE on another connection, so the RELEASE can overtake the
+//! ACQUIRE. The late ACQUIRE would then take a lock that nobody uses or releases.
 
 use crate::locks::table::KeyRef;
 use crate::time::{BootTime, Millis};
@@ -7,10 +10,13 @@ use std::hash::{Hash, Hasher};
 
 #[derive(Debug, Default)]
 pub(crate) struct Cancelled {
+    /// The end of each refusal, by the hash of its request.
     until: BTreeMap<u64, BootTime>,
+    /// The same entries, the earliest end first.
     order: BTreeSet<(BootTime, u64)>,
 }
 
+/// Limits the memory. Forgetting a request early is safe: at worst, a key stays locked for one lease.
 const MAX_CANCELLED: usize = 1_000_000;
 
 impl Cancelled {

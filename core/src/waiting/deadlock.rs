@@ -13,7 +13,8 @@ use crate::time::BootTime;
 use crate::waiting::queue::{Queue, Queues, Waiter, WaiterId};
 use std::collections::BTreeSet;
 
-/// The maximum number of queues, holders and waiters that one search examines.
+/// The maximum number of queues, holders and waiters that one search examines. The server serves
+/// nobody during a search. A deadlock beyond this limit lasts until a wait or a lease ends.
 const MAX_EXAMINED: usize = 2_048;
 /// The maximum number of queues that [`Graph::can_deadlock`] examines.
 const MAX_QUEUES: usize = 256;

@@ -1,7 +1,9 @@
 //! Holds whose token, or whose new lease, has not reached the owner yet.
 //!
 //! If no connection is left that can tell the owner, the hold is *abandoned*. The engine then takes
-//! the grant back, in the next command on the key or in the background.
+//! the grant back, in the next command on the key or in the background. Otherwise the lock would stay
+//! unused for a whole lease. The engine must never take back what an owner may know, because that
+//! owner would work without the lock.
 
 use crate::locks::hold::{ClientId, Prior};
 use crate::locks::table::{KeyRef, LockId};
@@ -23,6 +25,8 @@ pub(crate) struct Undelivered {
     /// The connections that can still tell the owner, and what the owner had before the first of
     /// their requests.
     expected: BTreeMap<HoldId, (SmallVec<[ClientId; 2]>, Prior)>,
+    /// The holds to take back. They wait here, because a connection can close while the server
+    /// accepts no writes.
     abandoned: BTreeMap<LockId, Vec<(Token, Prior)>>,
 }
 

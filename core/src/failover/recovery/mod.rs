@@ -53,8 +53,7 @@ use super::takeover::{Source, Takeover};
 /// 4. `end_takeover` comes after the caller has applied all notes, and has dealt with the holds
 ///    that the notes lack. Otherwise the copy gets a stamp that promises more than it has.
 ///
-/// Debug builds notice a missing `step_down` before `demote`, and an `end_takeover` before the last
-/// note.
+/// Debug builds notice an unconfirmed break on a replica, and an `end_takeover` before the last note.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Recovery {
     /// The group and the gap of this server. The gap outlasts each lease in use that a member has

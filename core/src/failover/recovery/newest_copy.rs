@@ -75,7 +75,7 @@ impl Recovery {
 
     /// Returns the notes of a replica that can end the doubt.
     fn choose_notes(&self, now: BootTime, may_merge: bool) -> Option<(Source, Header)> {
-        // After the doubt, the master has every lease in use. Notes could only add dead ones.
+        // After the doubt, the master has every lease in use. More notes could only block keys.
         if self.doubt.until() <= now {
             return None;
         }

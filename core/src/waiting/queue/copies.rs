@@ -96,7 +96,8 @@ impl Queues {
     }
 
     /// Removes the copied waiters that another master must have served before `holder`. Removes all
-    /// copied waiters if `holder` arrived after them, or is `None`.
+    /// copied waiters if `holder` arrived after them, or is `None`. Otherwise each of them would
+    /// get the lock again, and block it until its position expires.
     pub fn end_served_copies(&mut self, queue: QueueId, holder: Option<&[u8]>) {
         let ahead = self.in_order(queue).take_while(|(_, waiter)| Some(&*waiter.owner) != holder);
         for id in Vec::from_iter(ahead.filter(|(_, waiter)| waiter.is_copy).map(|(id, _)| id)) {
@@ -105,7 +106,7 @@ impl Queues {
     }
 
     /// Starts the timeouts of waiters that the server received from its master or loaded from a
-    /// file.
+    /// file. Their owners could not renew them here before, so each gets its whole time.
     pub fn begin_copies(&mut self, now: BootTime) {
         for id in 0..self.waiters.count() {
             let Some(waiter) = self.waiters.get_mut(id) else { continue };

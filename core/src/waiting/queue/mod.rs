@@ -39,13 +39,15 @@ use crate::stats::recorder::EndedWait;
 use crate::time::BootTime;
 use std::collections::BTreeSet;
 
-/// The maximum number of waiters for one key that a single engine step handles.
+/// The maximum number of waiters for one key that a single engine step handles. The server serves
+/// no other client during a step.
 pub(crate) const MAX_PER_STEP: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub db: u32,
     pub key: Bytes,
+    /// The number of waiters. A queue is removed with its last waiter.
     pub len: usize,
     /// The handle of the key's lock, for deadlock detection and timeouts. The handle may be stale,
     /// because the engine cannot read the keyspace.
@@ -60,9 +62,12 @@ pub(crate) struct Queues {
     waiters: Slots<Waiter>,
     /// The queues, indexed by the hash of their key.
     by_key: Index<QueueId>,
+    /// One entry for each waiter in each of its queues, with its arrival. One tree for all queues
+    /// keeps a queue small, and lets a waiter leave from the middle.
     order: BTreeSet<(QueueId, u64, WaiterId)>,
-    /// The waiters, indexed by the hash of their owner.
+    /// The waiters, indexed by the hash of their owner. Has one entry for each entry of `order`.
     by_owner: Index<(QueueId, WaiterId)>,
+    /// A waiter's timer may ring early, but never late. A renewal thus needs no change of the timer.
     timeouts: Timers,
     /// The queues whose first waiter may be eligible for a grant.
     ready: BTreeSet<QueueId>,
@@ -70,6 +75,7 @@ pub(crate) struct Queues {
     pub has_new_work: bool,
     /// The records that tell replicas and the AOF who has left a wait queue, one for each key.
     departures: BTreeSet<Bytes>,
+    /// The largest `arrival` so far.
     last_arrival: u64,
     /// The number of waiters that request more than one key.
     several: usize,

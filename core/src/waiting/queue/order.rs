@@ -106,6 +106,8 @@ impl Queues {
 
     /// Removes a waiter that was not granted a lock. If the first waiter of a queue is removed, the
     /// next one may be eligible for a grant.
+    ///
+    /// The departure waits in `departures`, because the server may not be able to propagate now.
     pub fn dismiss(&mut self, id: WaiterId) -> Option<Waiter> {
         let waiter = self.waiters.get(id)?;
         if waiter.is_replicated {
@@ -122,7 +124,7 @@ impl Queues {
     }
 
     /// Removes a waiter that has not given up: it gets its lock, or it has never waited on this
-    /// server.
+    /// server. No departure is sent, because a replica removes a waiter when it applies its grant.
     pub fn remove(&mut self, id: WaiterId) -> Option<Waiter> {
         self.take_out(id, false)
     }

@@ -98,8 +98,8 @@ impl Queues {
     }
 
     /// Removes and returns the timed-out connections of a waiter. If the waiter has no connection
-    /// left and its queue position has expired, removes the waiter as well. While writes are paused,
-    /// queue positions do not expire.
+    /// left and its queue position has expired, removes the waiter as well. While writes are
+    /// paused, queue positions do not expire, because their owners cannot renew them.
     pub fn end_waits(&mut self, now: BootTime, id: WaiterId, is_paused: bool) -> Vec<ClientId> {
         let Some(waiter) = self.waiters.get_mut(id) else { return Vec::new() };
         let is_over = |until: Option<BootTime>| until.is_some_and(|until| until <= now);
