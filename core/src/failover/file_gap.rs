@@ -1,10 +1,13 @@
 //! Rule 2: the file of a running server contains the gap that the server will have after a crash.
 //!
+//! A crash leaves no time to write anything, so the gap must be there before a lease leaves the server.
+//! The file has a duration, which begins at the next start. It therefore stays true without a rewrite.
+//!
 //! The gap in the file outlasts the server's own gap, its notes, and each hold that it has stored.
 //! The gap is longer than necessary, because each write of the file stops the server for an fsync.
 
 use super::group::Group;
-use crate::formats::talk::Standing;
+use crate::formats::messages::Status;
 use crate::time::{BootTime, Millis};
 
 /// The shortest gap in the file, so that usual leases cause no write.
@@ -13,20 +16,21 @@ const MIN_GAP: Millis = Millis::new(60_000);
 #[derive(Debug)]
 pub(crate) struct FileGap {
     /// The content of the file, or `None` before the first write.
-    written: Option<Standing>,
-    /// The longest lease that the server can store without rewriting the file.
+    written: Option<Status>,
+    /// The longest lease that the server can store without rewriting the file. It never exceeds
+    /// the gap in `written`.
     allowance: Millis,
     /// The latest time at which a lease has needed about as much as `allowance`.
     needed_at: BootTime,
     /// Holds that end by this time need no review. If the server keeps no file, no hold needs a
     /// review.
-    covered_until: BootTime,
+    allowed_until: BootTime,
 }
 
 impl Default for FileGap {
     /// Returns the state of a server without confirmed grants, which keeps no file.
     fn default() -> Self {
-        Self { covered_until: BootTime::MAX, ..Self::unwritten() }
+        Self { allowed_until: BootTime::MAX, ..Self::unwritten() }
     }
 }
 
@@ -37,31 +41,35 @@ impl FileGap {
             written: None,
             allowance: Millis::ZERO,
             needed_at: BootTime::ZERO,
-            covered_until: BootTime::ZERO,
+            allowed_until: BootTime::ZERO,
         }
     }
 
-    pub fn written(&self) -> Option<Standing> {
+    pub fn written(&self) -> Option<Status> {
         self.written
     }
 
-    pub fn covers(&self, last_end: BootTime) -> bool {
-        last_end <= self.covered_until
+    /// Returns whether the file is certainly long enough for holds that end by `last_end`. Each
+    /// engine step asks this, so it is one comparison.
+    pub fn allows(&self, last_end: BootTime) -> bool {
+        last_end <= self.allowed_until
     }
 
     /// Returns whether the file must be written. All holds and notes of the server end by `last_end`.
     pub fn review(
         &mut self,
         now: BootTime,
-        own: Standing,
+        own: Status,
         last_end: BootTime,
         longest_lease: Millis,
     ) -> bool {
-        if self.covered_until == BootTime::MAX {
+        if self.allowed_until == BootTime::MAX {
             return false;
         }
         self.review_allowance(now, own.group, now.until(last_end), longest_lease);
-        let wanted = Standing { gap_ms: own.gap_ms.max(self.allowance.get()), ..own };
+        let wanted = Status { gap_ms: own.gap_ms.max(self.allowance.get()), ..own };
+        // A short gap is unsafe. A long one only delays grants after a crash, so it is tolerated up
+        // to twice the need.
         let is_due = self.written.is_none_or(|written| {
             written.group != wanted.group
                 || written.gap_ms < wanted.gap_ms
@@ -70,8 +78,8 @@ impl FileGap {
         if is_due {
             self.written = Some(wanted);
         }
-        self.covered_until = now.after(self.allowance);
-        debug_assert!(self.covers(last_end), "a hold outlasts the gap in the file");
+        self.allowed_until = now.after(self.allowance);
+        debug_assert!(self.allows(last_end), "a hold outlasts the gap in the file");
         debug_assert!(self.written.is_some_and(|it| it.group == own.group), "the group is old");
         debug_assert!(self.written.is_some_and(|it| it.gap_ms >= own.gap_ms), "the gap is short");
         is_due
@@ -80,7 +88,7 @@ impl FileGap {
     /// Panics if the server can store a lease that outlasts the gap in the file.
     pub fn check(&self) {
         let gap_ms = self.written.map_or(0, |it| it.gap_ms);
-        assert!(self.allowance.get() <= gap_ms, "the file does not cover the allowance");
+        assert!(self.allowance.get() <= gap_ms, "the allowance outlasts the gap in the file");
     }
 
     fn review_allowance(&mut self, now: BootTime, group: Group, lease: Millis, longest: Millis) {
