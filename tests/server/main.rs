@@ -1,6 +1,6 @@
 //! Contains most tests that use real servers, because one test program compiles faster than many.
 //! Each test starts its own servers, so all tests can run in parallel. Tests that are only a
-//! transcript are data files in `transcripts/`.
+//! transcript are data files in `tests/transcripts`.
 //!
 //! To test another server or module, set `REDIS_SERVER` or `MODULE` to its path.
 
@@ -9,14 +9,14 @@ mod cluster;
 mod commands;
 mod confirmed;
 mod corruption;
+mod demos;
 mod durability;
 mod guard;
 mod leases;
-mod race;
 mod released;
 mod replication;
 mod retirement;
-mod together;
+mod shared_locks;
 mod waiting;
 
 use redis_lock_testkit as support;

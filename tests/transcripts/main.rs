@@ -9,10 +9,10 @@
 //!
 //! - `config: line` at the start of a case adds a line to redis.conf.
 //! - `COMMAND INFO name` before the first case says how the server describes a command.
-//!   `tests/commands/documented.rs` checks this line, and requires one for each command.
-//! - Each case in `guard/` also runs beside the module in `tests/guard/neighbour.c`.
+//!   `tests/server/commands/documented.rs` checks this line, and requires one for each command.
+//! - Each case in `guard/` also runs beside the module in `tests/server/guard/neighbour.c`.
 
-#[path = "../guard/neighbour.rs"]
+#[path = "../server/guard/neighbour.rs"]
 mod neighbour;
 
 use libtest_mimic::{Arguments, Trial};

@@ -1,4 +1,4 @@
-//! `LOCK.CHANGE` on one server. `tests/confirmed/change.rs` tests it with confirmed grants.
+//! `LOCK.CHANGE` on one server. `tests/server/confirmed/change.rs` tests it with confirmed grants.
 
 pub mod copies;
 

@@ -46,7 +46,7 @@ fn is_denied(reply: &str) -> bool {
 fn commands_need_the_right_to_read_or_write_their_key() {
     let mut at = Transcript::start();
     let mut commands = commands_with_keys(&mut at.client);
-    // A guarded command needs rights of its own, which `tests/guard/access.rs` tests.
+    // A guarded command needs rights of its own, which `tests/server/guard/access.rs` tests.
     commands.retain(|(usage, _)| !usage.takes("command"));
     let readers = commands.iter().filter(|(_, key_use)| key_use == READS);
     let readers: String = readers.map(|(usage, _)| format!("+{} ", usage.name())).collect();

@@ -46,7 +46,7 @@ fn each_event_is_published_for_the_key_and_for_its_kind() {
 /// Starts a server with a module that runs a command when it receives a keyspace event.
 fn beside_a_writer() -> Transcript {
     let directory = tempfile::tempdir().expect("a directory");
-    let module = compile("tests/commands/writer.c", directory.path());
+    let module = compile("tests/server/commands/writer.c", directory.path());
     Transcript::with(&["notify-keyspace-events Ed", &format!("loadmodule {}", module.display())])
 }
 

@@ -5,7 +5,7 @@ use crate::support::{Server, Transcript, compile};
 #[test]
 fn another_module_can_use_locks() {
     let directory = tempfile::tempdir().expect("a directory");
-    let module = compile("tests/commands/caller.c", directory.path());
+    let module = compile("tests/server/commands/caller.c", directory.path());
     let server = Server::with(&[&format!("loadmodule {}", module.display())]);
     Transcript::on(server).check(
         "

@@ -9,7 +9,7 @@ const MENTION: &str = "this release was not tested on";
 #[test]
 fn a_later_server_keeps_one_holder_across_a_failover() {
     let directory = tempfile::tempdir().expect("a directory");
-    let later = compile("tests/confirmed/later_server.c", directory.path());
+    let later = compile("tests/server/confirmed/later_server.c", directory.path());
     let real = module().display().to_string();
     let config = Config::for_tests().module(&later).environment(&[("REAL_MODULE", &real)]);
     let mut trio = Trio(Group::start(&config.with(&SETTINGS), 3));

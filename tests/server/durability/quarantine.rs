@@ -209,7 +209,7 @@ fn a_complete_shutdown_counts_only_for_the_next_start() {
 #[test]
 fn a_complete_shutdown_does_not_count_if_its_file_cannot_be_removed() {
     let folder = tempfile::tempdir().expect("a folder");
-    let library = compile("tests/durability/without_capabilities.c", folder.path());
+    let library = compile("tests/server/durability/without_capabilities.c", folder.path());
     let library = library.to_str().expect("UTF-8");
     let mut server = Server::within(&AOF, &[("LD_PRELOAD", library)]);
     end_quarantine(&mut server.client());

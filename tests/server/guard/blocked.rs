@@ -94,7 +94,7 @@ fn an_expired_key_does_not_cost_getset_its_reply() {
 #[test]
 fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
     let directory = tempfile::tempdir().expect("a directory");
-    let caller = compile("tests/commands/caller.c", directory.path());
+    let caller = compile("tests/server/commands/caller.c", directory.path());
     let Some(mut at) = start(&[&format!("loadmodule {}", caller.display())]) else { return };
     at.check(
         "
