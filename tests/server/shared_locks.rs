@@ -1,8 +1,9 @@
-//! Tests which owners can hold a lock at the same time. Each holder has its own lease, session and
-//! token.
+//! Locks with several holders (SHARED, LIMIT): which owners can hold a lock at the same time, and how
+//! requests of all modes wait in one queue.
 
-use crate::support::{Server, Waiter};
+use crate::support::{Client, Server, Waiter, check};
 use redis::Value;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Each line lists requests for the same lock. The server must grant the requests marked `+`, but
 /// not those marked `-`.
@@ -72,4 +73,52 @@ fn a_reader_comes_and_goes_quickly_among_4000_others() {
     client.call(&["EVAL", come_and_go, "1", "k", &CALLS.to_string()]);
     let each = (crate::support::process::cpu_ns(server.pid()) - before) / u64::from(CALLS);
     assert!(each < 1_000_000, "{each} ns");
+}
+
+#[test]
+fn readers_behind_a_writer_are_granted_when_it_stops_waiting() {
+    for (timeout_ms, end) in
+        [("0", "LOCK.RELEASE k w"), ("0", "CLIENT KILL ID {w}"), ("2000", "PING")]
+    {
+        check(&format!(
+            "
+            LOCK.ACQUIRE k r1 60000 SHARED                  -> t1
+            w: LOCK.ACQUIRE k w 60000 BLOCK {timeout_ms}    -> waits
+            r2: LOCK.ACQUIRE k r2 60000 SHARED BLOCK 0      -> waits
+            {end}
+            r2:                                             -> t2
+            LOCK.FENCE k                                    -> t1
+            "
+        ));
+    }
+}
+
+/// The key `inside` counts the clients that currently hold the lock `pool`.
+#[test]
+fn a_crowd_shares_three_permits_and_never_takes_a_fourth() {
+    const CLIENTS: usize = 24;
+    const TURNS: usize = 20;
+    let mut server = Server::start();
+    let most = AtomicI64::new(0);
+    let work = |mut client: Client, name: usize| {
+        for turn in 0..TURNS {
+            client.number(&format!("LOCK.ACQUIRE pool {name}:{turn} 60000 LIMIT 3 BLOCK 0"));
+            most.fetch_max(client.number("INCR inside"), Ordering::Relaxed);
+            client.number("INCR entered");
+            client.number("DECR inside");
+            assert_eq!(client.release("pool", &format!("{name}:{turn}")), 1);
+        }
+    };
+    std::thread::scope(|threads| {
+        for name in 0..CLIENTS {
+            let client = server.client();
+            let work = &work;
+            threads.spawn(move || work(client, name));
+        }
+    });
+    assert_eq!(most.load(Ordering::Relaxed), 3);
+    let mut client = server.client();
+    assert_eq!(client.text("GET entered"), (CLIENTS * TURNS).to_string());
+    assert!(!client.exists("pool"));
+    server.assert_healthy();
 }

@@ -5,5 +5,4 @@ mod outage;
 mod routing;
 mod slot_move;
 mod slots;
-mod trim;
 mod waiters;

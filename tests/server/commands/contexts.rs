@@ -1,8 +1,8 @@
-//! Tests the commands in transactions, scripts, functions and other databases, on replicas, and on
-//! a server that is out of memory.
+//! Tests the commands in transactions, scripts, functions and other databases, in calls of another
+//! module, on replicas, and on a server that is out of memory.
 
+use crate::support::{Server, Transcript, compile, replica_of};
 use crate::support::resp::Wire;
-use crate::support::{Server, Transcript, replica_of};
 
 #[test]
 fn read_only_scripts_and_functions_can_only_read_locks() {
@@ -74,4 +74,27 @@ fn a_replica_only_shows_locks() {
         let info = at.call("", "LOCK.INFO k");
         assert!(info.starts_with("[role, replica, ") && info.contains("owner, alice"), "{info}");
     }
+}
+
+/// A call of another module has no ACL user and no connection.
+#[test]
+fn another_module_can_use_locks() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let module = compile("tests/server/commands/caller.c", directory.path());
+    let server = Server::with(&[&format!("loadmodule {}", module.display())]);
+    Transcript::on(server).check(
+        "
+        CALL LOCK.ACQUIRE k alice 60000                             -> t1
+        LOCK.FENCE k                                                -> t1
+        CALL LOCK.ACQUIRE k bob 60000 BLOCK 0                       -> nil
+        CALL LOCK.ACQUIRE k bob 60000 QUEUE 60000 NOTIFY channel    -> nil
+        CALL LOCK.ACQUIRE x bob 60000                               -> u1
+        CALL LOCK.ACQUIRE x alice 60000 QUEUE 60000                 -> DEADLOCK...
+        CALL LOCK.ACQUIRE y bob 60000 SESSION                       -> ERR SESSION needs a connection...
+        CALL LOCK.GUARD k t1 SET value 1                            -> OK
+        LOCK.GUARD k t1 INCR value                                  -> 2
+        CALL LOCK.RELEASE k alice                                   -> 1
+        CALL LOCK.ACQUIRE k bob 60000                               -> t2
+        ",
+    );
 }

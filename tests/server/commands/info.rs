@@ -1,8 +1,9 @@
-//! `LOCK.INFO`
+//! `LOCK.INFO` describes one lock. `LOCK.LIST` returns every lock exactly once.
 
-use crate::support::info::{field, integer, list};
 use crate::support::{Server, Transcript, Waiter, eventually};
+use crate::support::info::{field, integer, list};
 use redis::Value;
+use std::collections::BTreeSet;
 
 /// Masks the times in a reply, because they differ from run to run.
 fn without_times(reply: &str) -> String {
@@ -124,4 +125,32 @@ fn in_resp3_the_reply_is_a_map() {
     wire.raw_reply().expect("a greeting");
     let reply = wire.raw_reply().expect("a map");
     assert!(reply.starts_with(b"%8\r\n$4\r\nrole\r\n$6\r\nmaster\r\n"), "{}", reply.escape_ascii());
+}
+
+/// A client acquires and releases other locks between the calls of LOCK.LIST.
+#[test]
+fn every_lock_that_stays_is_listed_exactly_once() {
+    type Page = (String, Vec<Vec<redis::Value>>);
+    let server = Server::start();
+    let mut client = server.client();
+    for key in 0..1_000 {
+        client.acquired(&format!("stays:{key}"), "alice", 600_000);
+    }
+    let mut cursor = "0".to_owned();
+    let mut seen = BTreeSet::new();
+    for turn in 1.. {
+        let reply = client.say(&format!("LOCK.LIST {cursor} MATCH stays:* COUNT 10"));
+        let (next, locks): Page = redis::from_redis_value(reply).expect("a cursor and locks");
+        for lock in locks {
+            let key: String = redis::from_redis_value(lock[1].clone()).expect("the key");
+            assert!(seen.insert(key), "a lock is listed twice");
+        }
+        client.acquired(&format!("comes:{turn}"), "bob", 600_000);
+        client.release(&format!("comes:{}", turn / 2), "bob");
+        cursor = next;
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!(seen.len(), 1_000);
 }

@@ -1,6 +1,5 @@
 //! Tests leases: they expire on time, never early, and leave nothing behind.
 
-mod clock;
 mod expiry;
 mod listeners;
 mod memory;

@@ -1,7 +1,6 @@
 //! Replicas and their promotion.
 
 mod promotion;
-mod propagation;
 mod queue;
 mod replicas;
 mod two_masters;

@@ -1,9 +1,9 @@
-//! Replicas have the locks of their master, and never change them on their own.
+//! Replicas receive each change of their master's locks, and never change them on their own.
 
-use super::{assert_same, is_held_by};
+use crate::support::{Client, Server, Transcript, catch_up, check, eventually, replica_of};
 use crate::support::eventually::within;
-use crate::support::{Client, Server, catch_up, eventually, replica_of};
 use std::time::Duration;
+use super::{assert_same, is_held_by};
 
 fn link_is_up(replica: &mut Client) {
     eventually("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
@@ -189,4 +189,35 @@ fn a_replica_that_continues_after_a_restart_of_its_master_misses_nothing() {
     }
     link_is_up(&mut on_replica);
     assert_same(&mut on_master, &mut on_replica);
+}
+
+/// The lease can end earlier on a replica than on the master. The replica must receive the hold
+/// even if a renewal leaves the lease on the master unchanged. Otherwise, the lease could end too
+/// early after a failover.
+#[test]
+fn each_renewal_is_propagated() {
+    for renewal in
+        ["LOCK.ACQUIRE k alice 1", "LOCK.EXTEND k alice 1", "LOCK.EXTEND k alice 1 RAISE 1"]
+    {
+        check(&format!(
+            "
+            LOCK.ACQUIRE k alice 60000      -> t1
+            replica: SYNC
+            {renewal}
+            replica:                        -> [LOCK._GRANT k alice ...
+            "
+        ));
+    }
+}
+
+/// The slow log must show the client's original request, although the module changes the arguments
+/// for propagation.
+#[test]
+fn the_slow_log_shows_the_request_of_the_client() {
+    let mut at = Transcript::with(&["slowlog-log-slower-than 0"]);
+    for call in ["LOCK.ACQUIRE k alice 30000 BLOCK 0", "LOCK.RELEASE k alice CANCEL 5"] {
+        at.call("", call);
+        let log = at.call("", "SLOWLOG GET 1");
+        assert!(log.contains(&call.replace(' ', ", ")), "{call}: {log}");
+    }
 }
