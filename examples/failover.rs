@@ -10,7 +10,7 @@
 
 use redis::{RedisResult, Value};
 use redis_lock_testkit::sentinel::{master_of, wait_until_all_known};
-use redis_lock_testkit::server::binary;
+use redis_lock_testkit::config::binary;
 use redis_lock_testkit::{Client, Config, Group, Sentinel, Server, now};
 use std::error::Error;
 use std::net::TcpListener;

@@ -28,24 +28,6 @@ enum Start {
     Failed(ExitStatus),
 }
 
-/// Returns the server program from the environment variable `REDIS_SERVER`. The default is
-/// `redis-server`.
-pub fn binary() -> String {
-    std::env::var("REDIS_SERVER").unwrap_or_else(|_| "redis-server".into())
-}
-
-/// Returns the path of the module: the environment variable `MODULE`, or the file that Cargo has
-/// built next to the test program.
-pub fn module() -> PathBuf {
-    if let Some(path) = std::env::var_os("MODULE") {
-        return fs::canonicalize(path).expect("MODULE is a file");
-    }
-    let test = std::env::current_exe().expect("a test has a path");
-    let beside = test.with_file_name("libredis_lock.so");
-    assert!(beside.exists(), "{} is not built", beside.display());
-    beside
-}
-
 /// Compiles a C file of this repository to a shared library in `directory`. Returns its path.
 pub fn compile(source: &str, directory: &Path) -> PathBuf {
     let source = super::in_repository(source);
@@ -74,6 +56,17 @@ pub fn free_port() -> u16 {
     ports.find(is_free).expect("a free port")
 }
 
+impl Config {
+    /// Starts a server, and waits until it replies.
+    pub fn start(&self) -> Server {
+        let directory = tempfile::tempdir().expect("a directory for temporary files");
+        let config = self.clone();
+        let mut server = Server { process: None, config, directory, port: 0, has_run: false };
+        server.start_again();
+        server
+    }
+}
+
 impl Server {
     /// Starts the server under test, without persistence.
     pub fn start() -> Self {
@@ -88,13 +81,6 @@ impl Server {
     /// Like [`Server::with`], with `environment` as additional environment variables.
     pub fn within(settings: &[&str], environment: &[(&str, &str)]) -> Self {
         Config::for_tests().with(settings).environment(environment).start()
-    }
-
-    pub(crate) fn new(config: Config) -> Self {
-        let directory = tempfile::tempdir().expect("a directory for temporary files");
-        let mut server = Self { process: None, config, directory, port: 0, has_run: false };
-        server.start_again();
-        server
     }
 
     /// Adds lines to redis.conf that take effect at the next start.

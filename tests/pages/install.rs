@@ -1,7 +1,8 @@
 //! Tests `make install` and `make uninstall` in a temporary root directory.
 
 use crate::ROOT;
-use crate::support::server::{binary, free_port, module};
+use crate::support::config::{binary, module};
+use crate::support::server::free_port;
 use crate::support::{Client, Process, eventually};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 
 use crate::ROOT;
 use crate::support::Server;
-use crate::support::server::module;
+use crate::support::config::module;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -9,7 +9,7 @@ use crate::clients::Clients;
 use crate::history::Rule;
 use crate::support::eventually::within;
 use crate::support::sentinel::{MASTER, fact_of, master_of};
-use crate::support::server::binary;
+use crate::support::config::binary;
 use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
 use crate::target::Target;
 use std::collections::HashMap;

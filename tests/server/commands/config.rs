@@ -1,6 +1,6 @@
 //! Tests module loading and the `redislock.*` settings.
 
-use crate::support::server::module;
+use crate::support::config::module;
 use crate::support::{Server, Transcript, Version, check_with};
 use std::fs;
 

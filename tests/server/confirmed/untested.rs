@@ -1,7 +1,7 @@
 //! On a server that CI does not test, propagation uses only what the module API documents.
 
 use super::{SETTINGS, Trio, assert_kept, confirmed};
-use crate::support::server::module;
+use crate::support::config::module;
 use crate::support::{Config, Group, Server, compile};
 
 const MENTION: &str = "this release was not tested on";

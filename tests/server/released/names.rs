@@ -1,6 +1,6 @@
 //! Scripts written for a released version find its Make targets and its installed files.
 
-use crate::support::server::module;
+use crate::support::config::module;
 use crate::support::{Release, in_repository};
 use std::fs;
 use std::process::Command;
