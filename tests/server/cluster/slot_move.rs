@@ -24,7 +24,7 @@ impl<'a> Move<'a> {
     pub fn begin(from: &'a Server, to: &'a Server) -> Self {
         let mut here = from.client();
         let mut there = to.client();
-        let is_whole = here.try_call(&["CLUSTER", "GETSLOTMIGRATIONS"]).is_ok();
+        let is_whole = from.version().exports_whole_slots();
         if is_whole {
             here.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
             let name = there.text("CLUSTER MYID");

@@ -146,7 +146,7 @@ fn the_old_server_keeps_no_locks_of_a_migrated_slot() {
         let (mut one, mut other) = two();
         let mut on_one = one.client();
         let mut on_other = other.client();
-        if on_other.try_call(&["CLUSTER", "MIGRATION", "STATUS", "ALL"]).is_err() {
+        if !other.version().imports_whole_slots() {
             return;
         }
         on_one.say(setting);

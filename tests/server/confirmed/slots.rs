@@ -4,7 +4,7 @@ use super::group::{CLUSTER, Node, join, meet};
 use super::reasons::{OTHER_GROUP, assert_long_doubt};
 use super::{assert_kept, shut_down};
 use crate::support::cluster::{give, is_ready, migrate, open, state_of_move};
-use crate::support::{Stream, catch_up, eventually};
+use crate::support::{Server, Stream, catch_up, eventually};
 
 /// A lock in the slot of the channel's keys.
 const KEY: &str = "{redislock}k";
@@ -100,9 +100,8 @@ fn a_master_takes_over_a_lock_only_while_a_replica_reports() {
 /// lock.
 #[test]
 fn an_atomic_migration_survives_questions_and_a_silent_replica() {
-    let mut probe = Node::with(&CLUSTER);
-    let is_valkey = probe.admin.try_call(&["CLUSTER", "GETSLOTMIGRATIONS"]).is_ok();
-    if !is_valkey && probe.admin.try_call(&["CLUSTER", "MIGRATION", "STATUS", "ALL"]).is_err() {
+    let version = Server::start().version();
+    if !version.exports_whole_slots() && !version.imports_whole_slots() {
         return eprintln!("skipped: this server migrates only single keys");
     }
     let mut it = Shards::start();
@@ -113,7 +112,7 @@ fn an_atomic_migration_survives_questions_and_a_silent_replica() {
     // The source stops before it hands over the slot, and forwards its commands to the target.
     let source = &mut it.source[0].admin;
     let target = &mut it.target.admin;
-    if is_valkey {
+    if version.exports_whole_slots() {
         source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
         source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {name}"));
         eventually("it forwards", || (state_of_move(source) == "waiting-to-pause").then_some(()));
@@ -124,7 +123,7 @@ fn an_atomic_migration_survives_questions_and_a_silent_replica() {
     it.target.reaches("redislock_locks", "1");
     it.replica.server.signal("CONT");
     it.ask();
-    match is_valkey {
+    match version.exports_whole_slots() {
         true => it.source[0].admin.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0"),
         false => it.source[0].admin.call(&["DEBUG", "ASM-FAILPOINT", "", ""]),
     };
