@@ -1,10 +1,14 @@
 //! The connections of a client, which can fail at any time.
 
-use crate::history::time;
+use super::grant::time;
 use redis::{Connection, Value};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Duration;
+
+/// The difference between a client's read timeout and its `BLOCK` timeout. On a busy machine,
+/// replies can arrive late.
+pub const PATIENCE: Duration = Duration::from_secs(2);
 
 pub enum Reply {
     Number(i64),

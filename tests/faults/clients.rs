@@ -1,8 +1,8 @@
 //! Clients that acquire locks, write to the protected keys and release the locks while servers
 //! fail. Each request goes to a random server, which can be a replica or an old master.
 
-use crate::history::{Grant, time};
-use crate::links::{Links, Reply};
+use crate::support::grant::{Grant, time, deadline, lock};
+use crate::support::links::{Links, Reply, PATIENCE};
 use crate::support::eventually::within;
 use crate::support::patience;
 use std::sync::Arc;
@@ -48,9 +48,6 @@ pub const USUAL: Habits = Habits {
 const KEEP_MS: u64 = 200;
 /// How long a client retries a failed request.
 const RETRY_FOR: Duration = Duration::from_secs(5);
-/// The difference between a client's read timeout and its `BLOCK` timeout. On a busy machine,
-/// replies can arrive late.
-pub const PATIENCE: Duration = Duration::from_secs(2);
 
 struct Shared {
     is_over: AtomicBool,
@@ -107,17 +104,6 @@ impl Clients {
         let histories = self.threads.into_iter().map(|it| it.join().expect("a client panicked"));
         histories.flatten().collect()
     }
-}
-
-/// Returns the time until which a client can rely on a lease that began at `begin`. Subtracts 1% from the ttl,
-/// because the clocks of the client and the server can run at different speeds.
-pub fn deadline(begin: Duration, ttl: Duration) -> Duration {
-    begin + ttl.mul_f64(0.99)
-}
-
-/// Returns the key of a lock.
-pub fn lock(key: u32) -> String {
-    format!("lock:{key}")
 }
 
 /// Returns the name of the key that a lock protects. The hash tag `{lock:N}` puts the protected key

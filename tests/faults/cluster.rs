@@ -1,8 +1,9 @@
 //! Tests slot migrations and failovers in a cluster while clients acquire locks.
 
+use crate::support::grant::{lock};
 use crate::campaign::Campaign;
-use crate::clients::{Clients, Habits, USUAL, lock};
-use crate::history::Rule;
+use crate::clients::{Clients, Habits, USUAL};
+use crate::history::{Rule};
 use crate::support::cluster::{
     Layout, form, give, migrate, open, slots_by_port, state_of_move, wait_for_health,
 };

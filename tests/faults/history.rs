@@ -1,43 +1,9 @@
-//! Records the grants that clients received, and checks them against the guarantees of the module.
+//! Checks the grants that clients received against the guarantees of the module.
 
-use crate::support::now;
+use crate::support::grant::Grant;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::OnceLock;
-use std::time::{Duration, Instant};
-
-/// Returns the time since the first call of this function.
-pub fn time() -> Duration {
-    static START: OnceLock<Instant> = OnceLock::new();
-    START.get_or_init(now).elapsed()
-}
-
-/// A grant, with the times that the client measured.
-#[derive(Clone, Debug)]
-pub struct Grant {
-    pub key: u32,
-    /// Clients never reuse an owner name.
-    pub owner: u64,
-    pub token: i64,
-    /// The time at which the client requested the lock. The hold began after this time.
-    pub asked: Duration,
-    /// The time at which the client received the token. The hold began before this time.
-    pub replied: Duration,
-    /// The time until which the client could rely on the lock.
-    pub until: Duration,
-    /// The time at which a server first reported that the client no longer held the lock.
-    pub lost: Option<Duration>,
-    /// The time at which the client sent LOCK.RELEASE. From then on, the client does not count as a
-    /// holder, whatever the reply is. The release of a cooling hold replies 0, and yet frees the
-    /// lock.
-    pub released: Option<Duration>,
-    /// The port of the server that granted the lock.
-    pub server: u16,
-    /// The time at which the client sent GET for the protected key, and the value of the key.
-    pub read: Option<(Duration, i64)>,
-    /// The time at which LOCK.GUARD confirmed the client's write to the protected key.
-    pub written: Option<Duration>,
-}
+use std::time::Duration;
 
 /// A rule that all grants of the same lock must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

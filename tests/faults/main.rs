@@ -12,7 +12,6 @@ mod cluster;
 mod confirmed;
 mod failover;
 mod history;
-mod links;
 mod one_server;
 mod target;
 mod vanishing;

@@ -11,13 +11,14 @@ mod network;
 mod script;
 mod sentinel;
 
+use crate::support::grant::{Grant};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
-use crate::history::{Grant, Rule};
+use crate::history::{Rule};
+use crate::support::load::{Harm, Load};
 use crate::support::{Server, pass};
 use crate::target::Target;
 use hosts::{Fault, Hosts, Setup, Spare};
-use load::{Harm, Load};
 
 /// Many clients still hold a lock when a server fails.
 const HABITS: Habits =
@@ -66,7 +67,8 @@ fn run<D: Deployment>(
     let mut grants = Vec::new();
     let mut total = Harm::default();
     while campaign.next_trial() {
-        let load = has_load.then(|| Load::start(&servers, max_ttl, campaign));
+        let plan = load::plan(&servers, max_ttl, campaign);
+        let load = has_load.then(|| Load::start(plan, &mut campaign.random));
         pass(campaign.up_to(300));
         deployment.fail(campaign, &clients);
         clients.await_grants();

@@ -8,6 +8,7 @@ use crate::campaign::Campaign;
 use crate::clients::Clients;
 use crate::history::Rule;
 use crate::support::eventually::within;
+use crate::support::everyday::replicas_of;
 use crate::support::sentinel::{MASTER, fact_of, master_of};
 use crate::support::config::binary;
 use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
@@ -120,10 +121,6 @@ impl Watched {
             })
         });
     }
-}
-
-pub(super) fn replicas_of(master: usize) -> [usize; 2] {
-    [(master + 1) % HOSTS, (master + 2) % HOSTS]
 }
 
 impl Deployment for Watched {
