@@ -3,11 +3,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
 
-mod busy;
 mod data;
 mod etcd;
 mod events;
 mod notes;
+mod operator;
 mod pauses;
 mod site;
 mod speed;

@@ -4,6 +4,7 @@ use crate::Arguments;
 use crate::pauses::Grants;
 use crate::site::{self, Site};
 use redis_lock_bench::{Command, Connection, OWNER, Result, wait};
+use redis_lock_testkit::everyday::Operator;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ pub fn print(arguments: &Arguments) -> Result<()> {
             site.server(0).lose_data();
         }
         let start = Instant::now();
-        site.start_again(0)?;
+        site.start_again(0);
         let loaded = start.elapsed().as_secs_f64();
         let (pause, grant) = recover(&site, start)?;
         let pause = pause.as_secs_f64() * 1e3;

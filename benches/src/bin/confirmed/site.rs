@@ -56,15 +56,6 @@ impl Site {
         Ok(())
     }
 
-    /// Starts a server again in its latest role, and waits until it has loaded its files.
-    pub fn start_again(&mut self, server: usize) -> Result<()> {
-        let server = self.server(server);
-        match server.start_on_file_or_end() {
-            Some(_) => Err(format!("the server does not start:\n{}", server.log()).into()),
-            None => Ok(()),
-        }
-    }
-
     pub fn connect(&self, server: usize) -> Result<Connection> {
         self.group.servers[server].connect()
     }
