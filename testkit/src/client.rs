@@ -103,6 +103,17 @@ impl Client {
         self.acquire(key, owner, ttl_ms).unwrap_or_else(|| panic!("{owner} did not get {key}"))
     }
 
+    /// Acquires a free lock, and pauses writes until CLIENT UNPAUSE. One transaction does both, so
+    /// even a short lease cannot expire before the pause.
+    pub fn acquire_and_pause(&mut self, key: &str, owner: &str, ttl_ms: u64) {
+        self.say("MULTI");
+        self.say(&format!("LOCK.ACQUIRE {key} {owner} {ttl_ms}"));
+        self.say("CLIENT PAUSE 600000 WRITE");
+        let replies = self.say("EXEC");
+        let is_granted = matches!(replies.as_sequence(), Some([Value::Int(_), Value::Okay]));
+        assert!(is_granted, "{replies:?}");
+    }
+
     pub fn release(&mut self, key: &str, owner: &str) -> i64 {
         self.number(&format!("LOCK.RELEASE {key} {owner}"))
     }

@@ -78,7 +78,7 @@ fn a_reader_comes_and_goes_quickly_among_4000_others() {
 #[test]
 fn readers_behind_a_writer_are_granted_when_it_stops_waiting() {
     for (timeout_ms, end) in
-        [("0", "LOCK.RELEASE k w"), ("0", "CLIENT KILL ID {w}"), ("2000", "PING")]
+        [("0", "LOCK.RELEASE k w"), ("0", "CLIENT KILL ID {w}"), ("10000", "PING")]
     {
         check(&format!(
             "

@@ -17,7 +17,7 @@ fn alone() -> (Server, Client) {
 fn nothing_is_granted_while_the_cluster_is_down() {
     let (mut server, mut client) = alone();
     // The locks `expires` and `broken` both become free during the outage.
-    client.acquired("expires", "holder", 3_000);
+    client.acquired("expires", "holder", 60_000);
     client.acquired("broken", "holder", 60_000);
     let waiters: Vec<(&str, Waiter)> = ["expires", "broken", "broken"]
         .iter()
@@ -27,7 +27,9 @@ fn nothing_is_granted_while_the_cluster_is_down() {
             (key, Waiter::joins(&server, &mut client, &request))
         })
         .collect();
-    client.say("CLUSTER DELSLOTS 0");
+    for line in ["MULTI", "LOCK.EXTEND expires holder 500 EXACT", "CLUSTER DELSLOTS 0", "EXEC"] {
+        client.say(line);
+    }
     eventually("the cluster is down", || is_ready(&mut client).is_none().then_some(()));
     eventually("the lease expires", || {
         let list = format!("{:?}", client.say("LOCK.LIST 0 MATCH expires"));

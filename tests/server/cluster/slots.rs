@@ -69,10 +69,8 @@ fn changes_during_a_migration_reach_the_new_server() {
     let mut expected = vec![("{foo}released", granted), ("{foo}raised", raised)];
     if slot.is_whole {
         // After a forced break or an expired lease, the server grants the lock in the background.
-        for (key, ttl_ms, end) in
-            [("{foo}broken", 60_000, "DEL {foo}broken"), ("{foo}expired", 200, "PING")]
-        {
-            on_one.acquired(key, "alice", ttl_ms);
+        for (key, end) in [("{foo}broken", "DEL {foo}broken"), ("{foo}expired", "LOCK.EXTEND {foo}expired alice 50 EXACT")] {
+            on_one.acquired(key, "alice", 60_000);
             let mut waiter = join(&one, &mut on_one, key, "bob");
             on_one.say(end);
             expected.push((key, waiter.token()));

@@ -1,6 +1,6 @@
 //! `LOCK.ACQUIRE`: who is granted a lock, and what a repeated request returns.
 
-use crate::support::{Client, Server};
+use crate::support::{Client, Server, now};
 use redis::Value;
 
 #[test]
@@ -8,9 +8,12 @@ fn a_repeated_request_extends_the_lease_and_never_shortens_it() {
     let server = Server::start();
     let mut client = server.client();
     client.acquired("k", "alice", 100_000);
+    let asked = now();
     client.acquired("k", "alice", 200_000);
     client.acquired("k", "alice", 1);
-    assert!((190_000..=200_000).contains(&client.left_ms("k")));
+    let left = client.left_ms("k");
+    let passed = asked.elapsed().as_millis() as i64 + 1;
+    assert!((200_000 - passed..=200_000).contains(&left));
 }
 
 #[test]

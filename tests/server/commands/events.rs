@@ -1,7 +1,7 @@
 //! Tests keyspace events, the slow log and the latency monitor.
 
 use crate::support::eventually::within;
-use crate::support::{Transcript, compile, patience};
+use crate::support::{Transcript, compile, patience, until};
 
 /// Starts a server that publishes all keyspace events. The connection `listener` subscribes to the
 /// events of locks.
@@ -156,4 +156,28 @@ fn events_of_locks_belong_to_the_class_of_modules() {
     at.check("CONFIG SET notify-keyspace-events KEd");
     at.check("LOCK.RELEASE k alice");
     assert_eq!(lock_events(&mut at), ["release k"]);
+}
+
+/// If a wait counted as the time of its command, each round would be in both logs. So one round
+/// without an entry is proof, however long a busy machine delays the commands of the others.
+#[test]
+fn a_client_that_waits_is_not_a_slow_command() {
+    let settings = ["slowlog-log-slower-than 300000", "latency-monitor-threshold 300"];
+    let mut at = Transcript::with(&settings);
+    until("a round leaves both logs empty", || {
+        at.forget_tokens();
+        at.check(
+            "
+            SLOWLOG RESET
+            LATENCY RESET
+            LOCK.ACQUIRE k alice 60000              -> t1
+            bob: LOCK.ACQUIRE k bob 60000 BLOCK 0   -> waits
+            LOCK.EXTEND k alice 600 EXACT           -> 1
+            bob:                                    -> t2
+            LOCK.RELEASE k bob                      -> 1
+            ",
+        );
+        at.call("", "SLOWLOG LEN") == "0" && at.call("", "LATENCY LATEST") == "[]"
+    });
+    at.server.assert_healthy();
 }

@@ -1,6 +1,6 @@
 //! `LOCK.EXTEND` extends a lease, and can raise the token.
 
-use crate::support::{Server, Transcript};
+use crate::support::{Server, Transcript, now};
 
 #[test]
 fn every_form_extends_the_lease_and_none_shortens_it() {
@@ -9,11 +9,14 @@ fn every_form_extends_the_lease_and_none_shortens_it() {
     let token = client.acquired("k", "alice", 100_000);
     for (round, option) in ["", "TOKEN", "RAISE"].into_iter().enumerate() {
         let value = if option.is_empty() { String::new() } else { token.to_string() };
+        let asked = now();
         for ttl in [200_000 + 100_000 * round as i64, 1] {
             client.number(&format!("LOCK.EXTEND k alice {ttl} {option} {value}"));
         }
         let expected = 200_000 + 100_000 * round as i64;
-        assert!((expected - 10_000..=expected).contains(&client.left_ms("k")), "{option}");
+        let left = client.left_ms("k");
+        let passed = asked.elapsed().as_millis() as i64 + 1;
+        assert!((expected - passed..=expected).contains(&left), "{option}");
     }
 }
 

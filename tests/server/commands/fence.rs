@@ -7,8 +7,9 @@ use redis::Value;
 #[test]
 fn from_the_deadline_on_every_command_treats_the_hold_as_ended() {
     let script = "
-        local token = redis.call('LOCK.ACQUIRE', KEYS[1], 'alice', 20)
+        local token = redis.call('LOCK.ACQUIRE', KEYS[1], 'alice', 60000)
         local was_live = redis.call('LOCK.FENCE', KEYS[1], token)
+        redis.call('LOCK.EXTEND', KEYS[1], 'alice', 20, 'EXACT')
         for _ = 1, 10000000 do
           if redis.call('LOCK.FENCE', KEYS[1], token) == 0 then break end
         end

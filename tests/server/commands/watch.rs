@@ -15,7 +15,8 @@ const CHANGES: [&str; 9] = [
     "PEXPIREAT k 1",
 ];
 
-const OTHER_CALLS: [&str; 13] = [
+const OTHER_CALLS: [&str; 14] = [
+    "LOCK.EXTEND k alice 30000 EXACT",
     "LOCK.EXTEND k alice 600000",
     "LOCK.EXTEND k alice 600000 TOKEN t1",
     "LOCK.EXTEND k alice 600000 RAISE t1",

@@ -62,11 +62,12 @@ fn waiters_get_the_lock_in_order_with_a_full_lease() {
     let line = |owner: &str| format!("LOCK.ACQUIRE k {owner} 2000 BLOCK 0");
     let mut bob = Waiter::joins(&trio.servers[0], &mut master, &line("bob"));
     let mut carol = Waiter::joins(&trio.servers[0], &mut master, &line("carol"));
+    let released = now();
     master.release("k", "alice");
     let token = bob.token();
-    let replied = now();
     assert!(carol.token() > token);
-    assert!(replied.elapsed() >= Duration::from_millis(2_000), "the lease of bob was shorter");
+    // Bob counts his lease from the reply, which can wait for a replica for a second.
+    assert!(released.elapsed() >= Duration::from_millis(1_000 + 2_000), "the lease of bob was shorter");
 }
 
 #[test]

@@ -120,8 +120,10 @@ fn after_a_restart_a_lease_continues_with_the_time_it_had_left() {
         let mut client = server.client();
         let granted = now();
         client.acquired("k", "alice", 700);
-        client.acquired("extended", "alice", 700);
+        client.say("MULTI");
+        client.say("LOCK.ACQUIRE extended alice 700");
         client.say("LOCK.EXTEND extended alice 60000");
+        client.say("EXEC");
         (persistence.save)(&mut client);
         let left = ttl.saturating_sub(granted.elapsed());
         server.kill();

@@ -88,7 +88,7 @@ fn waiters_are_granted_in_order_when_the_quarantine_ends() {
     // With I/O threads, a request can overtake one that was sent earlier on another connection.
     let mut client = server.client();
     eventually("Bob's request has arrived", || {
-        (client.info("redislock_waiters") == "1" || client.exists("k")).then_some(())
+        (client.info("redislock_waiters") == "1" || !first.is_silent()).then_some(())
     });
     let mut second = Waiter::asks(&server, "LOCK.ACQUIRE k carol 1000 BLOCK 0");
     let token = first.token();
@@ -101,8 +101,8 @@ fn waiters_are_granted_in_order_when_the_quarantine_ends() {
 fn a_wait_for_a_free_lock_that_ends_in_quarantine_says_so() {
     let server = Server::with(&[ON, MAX_TTL]);
     let mut client = server.client();
-    let mut first = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k alice 1000 BLOCK 300");
-    let mut second = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 1000 BLOCK 300");
+    let mut first = Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 300");
+    let mut second = Waiter::asks(&server, "LOCK.ACQUIRE k bob 1000 BLOCK 300");
     for waiter in [&mut first, &mut second] {
         let reply = waiter.reply();
         assert!(reply.starts_with("-QUARANTINE "), "{reply}");
@@ -247,11 +247,12 @@ fn after_a_stall_a_server_grants_nothing_for_two_seconds() {
     eventually("the first quarantine ends", || (quarantine_left(&mut client) == 0).then_some(()));
     server.signal("STOP");
     pass(Duration::from_millis(2_200));
+    let resumed = now();
     server.signal("CONT");
     let left = quarantine_left(&mut client);
-    assert!((1_000..=2_000).contains(&left), "{left}");
-    let mut waiter = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 1 BLOCK 0");
-    waiter.token();
+    let passed = resumed.elapsed().as_millis() as u64 + 1;
+    assert!(left <= 2_000 && left + passed >= 2_000, "{left} ms after {passed} ms");
+    Waiter::asks(&server, "LOCK.ACQUIRE k bob 1 BLOCK 0").token();
     assert_eq!(quarantine_left(&mut client), 0);
 }
 
@@ -265,11 +266,14 @@ fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
     on_master.say("LOCK.ACQUIRE session alice 60000 SESSION");
     let mut on_replica = replica.client();
     crate::support::catch_up(&mut on_master, &mut on_replica);
+    let promoted = now();
     on_replica.say("REPLICAOF NO ONE");
 
     // The old master may grant locks for another 5 s: `min-replicas-max-lag` plus two seconds.
     let left = quarantine_left(&mut on_replica);
-    assert!((MAX_TTL_MS..=MAX_TTL_MS + 5_000).contains(&left), "{left}");
+    let passed = promoted.elapsed().as_millis() as u64 + 1;
+    let full = MAX_TTL_MS + 5_000;
+    assert!((full - passed..=full).contains(&left), "{left}");
     assert_eq!(on_replica.number("LOCK.EXTEND long alice 60000"), 1);
     let error = on_replica.error_of("LOCK.EXTEND short alice 60000");
     assert!(error.starts_with("QUARANTINE "), "{error}");

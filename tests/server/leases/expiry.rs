@@ -64,14 +64,18 @@ fn a_lease_that_a_pipelined_command_shortens_expires_on_time() {
 fn a_key_does_not_disappear_during_a_busy_script() {
     let server = Server::with(&["busy-reply-threshold 10"]);
     let mut client = server.client();
-    client.acquired("k", "alice", 100);
     let script = "local before = redis.call('EXISTS', KEYS[1])
         local function ms() local t = redis.call('TIME') return t[1] * 1000 + t[2] / 1000 end
         local start = ms()
         repeat until ms() - start > 300
         return {before, redis.call('EXISTS', KEYS[1])}";
-    let reply = client.call(&["EVAL", script, "1", "k"]);
-    assert_eq!(reply, Value::Array(vec![Value::Int(1); 2]));
+    let after = eventually("the script begins before the lease expires", || {
+        client.acquired("k", "alice", 100);
+        let reply = client.call(&["EVAL", script, "1", "k"]);
+        let (before, after): (i64, i64) = redis::from_redis_value(reply).expect("two numbers");
+        (before == 1).then_some(after)
+    });
+    assert_eq!(after, 1);
     eventually("the key is deleted", || (!client.exists("k")).then_some(()));
 }
 
@@ -80,11 +84,11 @@ fn an_extended_lease_outlives_its_first_deadline() {
     let server = Server::start();
     let mut client = server.client();
     let start = now();
-    let script = "redis.call('LOCK.ACQUIRE', KEYS[1], 'alice', 60)
-        return redis.call('LOCK.EXTEND', KEYS[1], 'alice', 400)";
+    let script = "redis.call('LOCK.ACQUIRE', KEYS[1], 'alice', 1000)
+        return redis.call('LOCK.EXTEND', KEYS[1], 'alice', 1500)";
     assert_eq!(client.call(&["EVAL", script, "1", "k"]), Value::Int(1));
     eventually("the lease expires", || client.fence("k").is_none().then_some(()));
-    assert!(start.elapsed() >= Duration::from_millis(400));
+    assert!(start.elapsed() >= Duration::from_millis(1_500));
 }
 
 /// Checks that the server keeps replying to a client while it deletes many keys.
@@ -197,6 +201,7 @@ fn seconds_left(timer: &str) -> u64 {
 #[test]
 fn leases_use_a_clock_that_nobody_can_set() {
     let server = Server::start();
+    let asked = now();
     server.client().acquired("k", "alice", 3_600_000);
     let timer = eventually("a timer is set for the lease", || {
         timers(&server).into_iter().find(|timer| seconds_left(timer) > 0)
@@ -204,7 +209,8 @@ fn leases_use_a_clock_that_nobody_can_set() {
     assert_eq!(field(&timer, "clockid"), BOOT_CLOCK);
     // The lease lasts one hour. If the module calculated the end of the lease with a clock other
     // than `CLOCK_BOOTTIME`, the timer could fire too early or too late.
-    assert!((3_590..=3_600).contains(&seconds_left(&timer)), "{timer}");
+    let passed = asked.elapsed().as_secs() + 1;
+    assert!((3_600 - passed..=3_600).contains(&seconds_left(&timer)), "{timer}");
 }
 
 #[test]

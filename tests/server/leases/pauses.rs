@@ -9,8 +9,7 @@ use std::time::Duration;
 fn the_key_of_a_lease_that_expires_in_a_pause_is_deleted_after_it() {
     let mut server = Server::start();
     let mut client = server.client();
-    client.acquired("k", "alice", 50);
-    client.say("CLIENT PAUSE 60000 WRITE");
+    client.acquire_and_pause("k", "alice", 50);
     eventually("the lease expires", || client.fence("k").is_none().then_some(()));
     let deleted = within(Duration::from_millis(200), || (!client.exists("k")).then_some(()));
     assert_eq!(deleted, None, "the key was deleted during the pause");

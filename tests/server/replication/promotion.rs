@@ -1,7 +1,7 @@
 //! A promoted replica keeps the locks of its master, and issues larger tokens than the old master.
 
 use super::{assert_same, is_held_by};
-use crate::support::{Client, Server, Waiter, catch_up, eventually, replica_of};
+use crate::support::{Client, Server, Waiter, catch_up, eventually, now, replica_of};
 
 #[test]
 fn a_promoted_replica_keeps_holders_leases_and_cooldowns() {
@@ -11,6 +11,7 @@ fn a_promoted_replica_keeps_holders_leases_and_cooldowns() {
     let mut on_replica = replica.client();
     let held = on_master.acquired("held", "alice", 600_000);
     on_master.say("LOCK.ACQUIRE shared a 600000 LIMIT 2");
+    let asked = now();
     on_master.say("LOCK.ACQUIRE shared b 3000 LIMIT 2");
     on_master.say("LOCK.ACQUIRE cooling a 50 COOLDOWN 600000");
     on_master.say("LOCK.ACQUIRE brief a 50 COOLDOWN 3000");
@@ -35,7 +36,10 @@ fn a_promoted_replica_keeps_holders_leases_and_cooldowns() {
     // The lock `shared` becomes free when a lease expires, and the lock `brief` when a cooldown
     // ends.
     let waiters = ["shared c 60000 LIMIT 2", "brief b 60000"].map(|request| {
-        Waiter::joins(&replica, &mut on_replica, &format!("LOCK.ACQUIRE {request} BLOCK 0"))
+        let request = format!("LOCK.ACQUIRE {request}");
+        let is_refused = on_replica.number_or_nil(&request).is_none();
+        assert!(is_refused || asked.elapsed().as_millis() >= 3_000, "too early: {request}");
+        Waiter::asks(&replica, &format!("{request} BLOCK 0"))
     });
     for mut waiter in waiters {
         assert!(waiter.token() > lost);
@@ -51,7 +55,7 @@ fn a_lease_that_expired_on_the_replica_ends_at_its_promotion() {
     let mut on_master = master.client();
     let replica = replica_of(&master, &[]);
     let mut on_replica = replica.client();
-    on_master.acquired("k", "alice", 300);
+    on_master.acquire_and_pause("k", "alice", 300);
     catch_up(&mut on_master, &mut on_replica);
     master.kill();
     eventually("the lease expires", || (!is_held_by(&mut on_replica, "k", "alice")).then_some(()));

@@ -54,10 +54,9 @@ fn a_replica_ends_no_lease_by_itself() {
     let mut on_master = master.client();
     let replica = replica_of(&master, &[]);
     let mut on_replica = replica.client();
-    on_master.acquired("k", "alice", 100);
-    catch_up(&mut on_master, &mut on_replica);
     // A master does not end leases while writes are paused.
-    on_master.say("CLIENT PAUSE 60000 WRITE");
+    on_master.acquire_and_pause("k", "alice", 100);
+    catch_up(&mut on_master, &mut on_replica);
     eventually("the lease expires", || on_master.fence("k").is_none().then_some(()));
     let deleted = within(Duration::from_millis(300), || (!on_replica.exists("k")).then_some(()));
     assert_eq!(deleted, None, "the replica ended the lease");

@@ -27,15 +27,21 @@ fn the_lease_begins_at_the_grant() {
     let mut at = Transcript::start();
     at.check(
         "
-        LOCK.ACQUIRE k alice 500                        -> t1
+        LOCK.ACQUIRE k alice 60000                      -> t1
         bob: LOCK.ACQUIRE k bob 60000 BLOCK 0           -> waits
-        LOCK.FENCE k t1                                 => 0
         ",
     );
-    let granted = now();
-    at.check("bob: -> t2");
+    let shortened = now();
+    at.check(
+        "
+        LOCK.EXTEND k alice 500 EXACT               -> 1
+        LOCK.FENCE k t1                             => 0
+        bob:                                        -> t2
+        ",
+    );
     let left = at.client.left_ms("k");
-    assert!(left + granted.elapsed().as_millis() as i64 >= 59_900, "{left} ms are left");
+    let passed = shortened.elapsed().as_millis() as i64 + 1;
+    assert!(passed + left >= 500 + 60_000, "{left} ms are left after {passed} ms");
 }
 
 /// Each connection sends one pipeline that waits for the lock, releases it, and waits again.
@@ -80,8 +86,11 @@ fn the_longest_lease_and_the_longest_wait_count() {
     at.check(
         "
         LOCK.ACQUIRE k alice 60000                      -> t1
+        # After the pause, both requests run before the first one can time out.
+        CLIENT PAUSE 60000 WRITE
         one: LOCK.ACQUIRE k bob 600000 BLOCK 1000       -> waits
         two: LOCK.ACQUIRE k bob 50 BLOCK 0              -> waits
+        CLIENT UNPAUSE
         one:                                            -> nil
         LOCK.RELEASE k alice                            -> 1
         two:                                            -> t2

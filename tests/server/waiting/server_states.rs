@@ -2,11 +2,11 @@
 
 use crate::support::{Server, Transcript, Waiter, eventually, now, replica_of};
 
-/// `alice` holds the lock until her connection closes. `bob` waits for at most two seconds, and
+/// `alice` holds the lock until her connection closes. `bob` waits for at most ten seconds, and
 /// `carol` waits without a timeout.
 const QUEUE: &str = "
     alice: LOCK.ACQUIRE k alice 60000 SESSION   -> t1
-    bob: LOCK.ACQUIRE k bob 60000 BLOCK 2000    -> waits
+    bob: LOCK.ACQUIRE k bob 60000 BLOCK 10000   -> waits
     carol: LOCK.ACQUIRE k carol 60000 BLOCK 0   -> waits
 ";
 
@@ -51,8 +51,9 @@ fn a_lock_is_handed_over_after_the_last_command_has_freed_memory() {
     let used: u64 = at.client.info("used_memory").parse().expect("bytes");
     at.check(&format!(
         "
-        LOCK.ACQUIRE k alice 300                -> t1
-        bob: LOCK.ACQUIRE k bob 60000 BLOCK 5000 -> waits
+        LOCK.ACQUIRE k alice 60000               -> t1
+        bob: LOCK.ACQUIRE k bob 60000 BLOCK 0    -> waits
+        LOCK.EXTEND k alice 300 EXACT            -> 1
         CONFIG SET maxmemory {}
         DEL big                                 -> 1
         bob:                                    -> t2
@@ -87,14 +88,21 @@ fn a_lease_that_expires_during_a_pause_is_handed_over_afterwards() {
         let mut at = Transcript::start();
         at.check(
             "
-            LOCK.ACQUIRE k alice 1500                   -> t1
+            LOCK.ACQUIRE k alice 60000                  -> t1
             bob: LOCK.ACQUIRE k bob 60000 BLOCK 0       -> waits
             ",
         );
         let paused = now();
-        at.check(&format!("CLIENT PAUSE 2500 {mode}"));
-        at.check("bob: -> t2");
-        assert!(paused.elapsed().as_millis() >= 2_500, "{mode}");
+        at.check(&format!(
+            "
+            MULTI
+            LOCK.EXTEND k alice 100 EXACT           -> QUEUED
+            CLIENT PAUSE 1000 {mode}                -> QUEUED
+            EXEC                                    -> [1, OK]
+            bob:                                    -> t2
+            "
+        ));
+        assert!(paused.elapsed().as_millis() >= 1_000, "{mode}");
         at.server.assert_healthy();
     }
 }

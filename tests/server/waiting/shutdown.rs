@@ -27,10 +27,19 @@ fn shutting_down() -> (Transcript, Server) {
     replica.signal("STOP");
     at.check(
         "
-        LOCK.ACQUIRE k alice 1500                       -> t1
+        LOCK.ACQUIRE k alice 60000                      -> t1
         bob: LOCK.ACQUIRE k bob 60000 BLOCK 0           -> waits
+        # This pause holds Carol's request back, so her wait cannot end before the test has seen it.
+        CLIENT PAUSE 60000 WRITE
         carol: LOCK.ACQUIRE k carol 60000 BLOCK 1500    -> waits
+        CLIENT UNPAUSE
+        # This pause keeps the lock from Bob until the shutdown has begun.
+        MULTI
+        LOCK.EXTEND k alice 1500 EXACT                  -> QUEUED
+        CLIENT PAUSE 60000 WRITE                        -> QUEUED
+        EXEC                                            -> [1, OK]
         admin: SHUTDOWN NOSAVE                          -> waits
+        CLIENT UNPAUSE
         LOCK.FENCE k t1                                 => 0
         # Waits still time out.
         carol:                                          -> nil

@@ -36,20 +36,19 @@ fn a_client_that_has_closed_or_was_killed_is_never_granted() {
 /// connection itself.
 #[test]
 fn a_client_that_disconnects_during_a_slow_command_is_never_granted() {
-    const SLOW: [&str; 2] = ["DEBUG LOG slow", "DEBUG SLEEP 1"];
-    const RELEASE: &str = "LOCK.RELEASE k alice";
-    for commands in [[SLOW[0], SLOW[1], RELEASE], [RELEASE, SLOW[0], SLOW[1]]] {
-        let mut at = Transcript::start();
-        at.check(QUEUE);
-        at.check("alice: MULTI");
-        for command in commands {
-            at.check(&format!("alice: {command} -> QUEUED"));
-        }
-        at.send("alice", "EXEC");
-        eventually("the slow command runs", || at.server.log().contains("slow").then_some(()));
+    const SLOW: [&str; 3] = ["DEBUG LOG slow", "DEBUG SLEEP 1", "DEBUG LOG awake"];
+    const RELEASE: [&str; 1] = ["LOCK.RELEASE k alice"];
+    for commands in [[&SLOW[..], &RELEASE].concat(), [&RELEASE[..], &SLOW].concat()] {
+        let mut at = close_bob_during_slow_command(|at| {
+            at.check(QUEUE);
+            at.check("alice: MULTI");
+            for command in &commands {
+                at.check(&format!("alice: {command} -> QUEUED"));
+            }
+            at.send("alice", "EXEC");
+        });
         at.check(
             "
-            bob: CLOSE
             carol:                  -> t2
             LOCK.RELEASE k carol    -> 1
             DBSIZE                  -> 0
@@ -57,6 +56,18 @@ fn a_client_that_disconnects_during_a_slow_command_is_never_granted() {
         );
         at.server.assert_healthy();
     }
+}
+
+/// `begin` starts a command between the log lines `slow` and `awake`. If a busy machine delays the
+/// test until that command has ended, the test has not begun yet, and starts again on a new server.
+fn close_bob_during_slow_command(begin: impl Fn(&mut Transcript)) -> Transcript {
+    eventually("Bob disconnects during the slow command", || {
+        let mut at = Transcript::start();
+        begin(&mut at);
+        eventually("the slow command runs", || at.server.log().contains("slow").then_some(()));
+        at.check("bob: CLOSE");
+        (!at.server.log().contains("awake")).then_some(at)
+    })
 }
 
 /// The module remembers the sockets of clients. The client IDs of `bob` and `carol` differ by a
@@ -133,27 +144,23 @@ fn a_client_that_disconnects_after_its_reply_keeps_the_lock() {
 /// the server notices the disconnect.
 #[test]
 fn a_client_that_disconnects_during_its_second_wait_is_never_granted() {
-    let mut at = Transcript::start();
-    at.check(
-        "
-        LOCK.ACQUIRE k alice 60000                          -> t1
-        LOCK.ACQUIRE other carol 60000                      -> u1
-        bob: LOCK.ACQUIRE k bob 60000 SHARED BLOCK 0        -> waits
-        carol: LOCK.ACQUIRE k carol 60000 SHARED BLOCK 0    -> waits
-        bob: LOCK.ACQUIRE other bob 60000 BLOCK 0           -> waits
-        carol: DEBUG LOG slow                               -> waits
-        carol: DEBUG SLEEP 0.5                              -> waits
-        carol: LOCK.RELEASE other carol                     -> waits
-        ",
-    );
-    at.send("alice", "LOCK.RELEASE k alice");
-    eventually("the slow command runs", || at.server.log().contains("slow").then_some(()));
-    at.check(
-        "
-        bob: CLOSE
-        LOCK.ACQUIRE other dave 60000                       => u2
-        ",
-    );
+    let mut at = close_bob_during_slow_command(|at| {
+        at.check(
+            "
+            LOCK.ACQUIRE k alice 60000                          -> t1
+            LOCK.ACQUIRE other carol 60000                      -> u1
+            bob: LOCK.ACQUIRE k bob 60000 SHARED BLOCK 0        -> waits
+            carol: LOCK.ACQUIRE k carol 60000 SHARED BLOCK 0    -> waits
+            bob: LOCK.ACQUIRE other bob 60000 BLOCK 0           -> waits
+            carol: DEBUG LOG slow                               -> waits
+            carol: DEBUG SLEEP 0.5                              -> waits
+            carol: DEBUG LOG awake                              -> waits
+            carol: LOCK.RELEASE other carol                     -> waits
+            ",
+        );
+        at.send("alice", "LOCK.RELEASE k alice");
+    });
+    at.check("LOCK.ACQUIRE other dave 60000 => u2");
     at.server.assert_healthy();
 }
 
