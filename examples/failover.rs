@@ -9,8 +9,8 @@
 //! next master, and no lock ever had two holders.
 
 use redis::{RedisResult, Value};
-use redis_lock_testkit::sentinel::{master_of, wait_until_all_known};
 use redis_lock_testkit::config::binary;
+use redis_lock_testkit::sentinel::{master_of, wait_until_all_known};
 use redis_lock_testkit::{Client, Config, Group, Sentinel, Server, now};
 use std::error::Error;
 use std::net::TcpListener;

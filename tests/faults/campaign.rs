@@ -7,8 +7,8 @@
 //! | `TRIALS`  | the number of trials |
 //! | `MINUTES` | how long the campaign runs, instead of a number of trials |
 
+use crate::history::Rule;
 use crate::support::grant::{Grant, time};
-use crate::history::{Rule};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;

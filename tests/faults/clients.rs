@@ -1,9 +1,9 @@
 //! Clients that acquire locks, write to the protected keys and release the locks while servers
 //! fail. Each request goes to a random server, which can be a replica or an old master.
 
-use crate::support::grant::{Grant, time, deadline, lock};
-use crate::support::links::{Links, Reply, PATIENCE};
 use crate::support::eventually::within;
+use crate::support::grant::{Grant, deadline, lock, time};
+use crate::support::links::{Links, PATIENCE, Reply};
 use crate::support::patience;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,13 +1,13 @@
 //! Tests slot migrations and failovers in a cluster while clients acquire locks.
 
-use crate::support::grant::{lock};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
-use crate::history::{Rule};
+use crate::history::Rule;
 use crate::support::cluster::{
     Layout, form, give, migrate, open, slots_by_port, state_of_move, wait_for_health,
 };
 use crate::support::eventually::within;
+use crate::support::grant::lock;
 use crate::support::{Client, Server, eventually, pass};
 use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
 use std::time::Duration;

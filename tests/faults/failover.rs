@@ -1,10 +1,10 @@
 //! Failovers with one master and two replicas. Each test promotes a replica while the old master is
 //! dead, paused or still running.
 
-use crate::support::grant::{Grant, time};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, USUAL};
-use crate::history::{Rule};
+use crate::history::Rule;
+use crate::support::grant::{Grant, time};
 use crate::support::{Client, Config, Group, catch_up, eventually, pass};
 use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
 use redis::{Value, from_redis_value};

@@ -1,9 +1,9 @@
 //! A grant at which a campaign aims a fault. Random faults can miss every holder, but an aimed fault
 //! cannot: Alice gets a lock just before the fault, and Bob asks for that lock just after it.
 
-use crate::support::links::{PATIENCE, Links, Reply};
-use crate::support::grant::{deadline, lock, Grant, time};
-use crate::history::{Rule};
+use crate::history::Rule;
+use crate::support::grant::{Grant, deadline, lock, time};
+use crate::support::links::{Links, PATIENCE, Reply};
 use crate::support::{Client, Server, eventually};
 use std::time::Duration;
 

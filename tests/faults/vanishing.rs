@@ -1,9 +1,9 @@
 //! Clients that disappear while they wait for a lock or hold one.
 
-use crate::support::grant::{lock};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
-use crate::history::{Rule};
+use crate::history::Rule;
+use crate::support::grant::lock;
 use crate::support::{Client, Server, blocked_clients, eventually, pass};
 use socket2::SockRef;
 use std::io::Write;

@@ -1,9 +1,9 @@
 //! `LOCK.CHANGE` on one server, and with replicas, files, failovers and clusters.
 //! `confirmed/change.rs` tests it with confirmed grants.
 
-use crate::support::{Client, Server, Stream, Transcript, catch_up, replica_of};
 use crate::support::cluster::{agree, give, migrate, open, two};
 use crate::support::info::{field, integer, list};
+use crate::support::{Client, Server, Stream, Transcript, catch_up, replica_of};
 
 #[test]
 fn lease_session_cooldown_and_channel_stay_with_the_hold() {

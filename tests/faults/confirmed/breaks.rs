@@ -4,13 +4,13 @@
 //! A long holder that still uses the broken server hears that it has lost its lock. So the campaign
 //! allows lost holders, but the new master must not give their locks to the rival.
 
-use crate::support::grant::{lock};
 use super::network::Link;
 use super::script::Trio;
 use super::{Deployment, Hosts, Setup, expect_one_holder};
 use crate::campaign::Campaign;
-use crate::clients::{Clients};
-use crate::history::{Rule};
+use crate::clients::Clients;
+use crate::history::Rule;
+use crate::support::grant::lock;
 use crate::support::until;
 use crate::target::{KEY, LONG_MAX_TTL, LONG_TTL, Target};
 

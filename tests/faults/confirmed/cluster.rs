@@ -1,15 +1,15 @@
 //! A cluster of three shards, each with a master and two replicas.
 
-use crate::support::grant::{lock};
 use super::{
     Deployment, Fault, Hosts, Setup, expect_one_holder, expect_two_holders, network, pass_outage,
 };
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits};
 use crate::cluster::{FAILOVER_TIMEOUT, await_health, is_master};
-use crate::history::{Rule};
+use crate::history::Rule;
 use crate::support::cluster::{Layout, form, slots_by_port};
 use crate::support::eventually::within;
+use crate::support::grant::lock;
 use crate::support::{Client, eventually, pass};
 use crate::target::{KEY, Target};
 use std::ops::RangeInclusive;

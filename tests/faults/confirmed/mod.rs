@@ -11,10 +11,10 @@ mod network;
 mod script;
 mod sentinel;
 
-use crate::support::grant::{Grant};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
-use crate::history::{Rule};
+use crate::history::Rule;
+use crate::support::grant::Grant;
 use crate::support::load::{Harm, Load};
 use crate::support::{Server, pass};
 use crate::target::Target;

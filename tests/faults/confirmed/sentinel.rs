@@ -7,10 +7,10 @@ use super::{
 use crate::campaign::Campaign;
 use crate::clients::Clients;
 use crate::history::Rule;
+use crate::support::config::binary;
 use crate::support::eventually::within;
 use crate::support::everyday::replicas_of;
 use crate::support::sentinel::{MASTER, fact_of, master_of};
-use crate::support::config::binary;
 use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
 use crate::target::Target;
 use std::collections::HashMap;

@@ -1,9 +1,9 @@
 //! Tests locks in a slot that migrates to another server.
 
-use crate::support::{Client, Server, Waiter, catch_up, eventually};
-use crate::support::cluster::{give, node, two};
-use redis::Value;
 use super::slot_move::{Move, SLOT};
+use crate::support::cluster::{give, node, two};
+use crate::support::{Client, Server, Waiter, catch_up, eventually};
+use redis::Value;
 
 fn join(server: &Server, client: &mut Client, key: &str, owner: &str) -> Waiter {
     Waiter::joins(server, client, &format!("LOCK.ACQUIRE {key} {owner} 60000 BLOCK 0"))
@@ -69,7 +69,10 @@ fn changes_during_a_migration_reach_the_new_server() {
     let mut expected = vec![("{foo}released", granted), ("{foo}raised", raised)];
     if slot.is_whole {
         // After a forced break or an expired lease, the server grants the lock in the background.
-        for (key, end) in [("{foo}broken", "DEL {foo}broken"), ("{foo}expired", "LOCK.EXTEND {foo}expired alice 50 EXACT")] {
+        for (key, end) in [
+            ("{foo}broken", "DEL {foo}broken"),
+            ("{foo}expired", "LOCK.EXTEND {foo}expired alice 50 EXACT"),
+        ] {
             on_one.acquired(key, "alice", 60_000);
             let mut waiter = join(&one, &mut on_one, key, "bob");
             on_one.say(end);

@@ -1,8 +1,8 @@
 //! Tests the commands in transactions, scripts, functions and other databases, in calls of another
 //! module, on replicas, and on a server that is out of memory.
 
-use crate::support::{Server, Transcript, compile, replica_of};
 use crate::support::resp::Wire;
+use crate::support::{Server, Transcript, compile, replica_of};
 
 #[test]
 fn read_only_scripts_and_functions_can_only_read_locks() {

@@ -1,7 +1,7 @@
 //! `LOCK.INFO` describes one lock. `LOCK.LIST` returns every lock exactly once.
 
-use crate::support::{Server, Transcript, Waiter, eventually};
 use crate::support::info::{field, integer, list};
+use crate::support::{Server, Transcript, Waiter, eventually};
 use redis::Value;
 use std::collections::BTreeSet;
 

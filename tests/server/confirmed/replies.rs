@@ -67,7 +67,10 @@ fn waiters_get_the_lock_in_order_with_a_full_lease() {
     let token = bob.token();
     assert!(carol.token() > token);
     // Bob counts his lease from the reply, which can wait for a replica for a second.
-    assert!(released.elapsed() >= Duration::from_millis(1_000 + 2_000), "the lease of bob was shorter");
+    assert!(
+        released.elapsed() >= Duration::from_millis(1_000 + 2_000),
+        "the lease of bob was shorter"
+    );
 }
 
 #[test]

@@ -7,7 +7,10 @@ use std::sync::LazyLock;
 pub fn neighbour() -> &'static str {
     static LINE: LazyLock<String> = LazyLock::new(|| {
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-        format!("loadmodule {}", compile("tests/server/guard/neighbour.c", &directory.keep()).display())
+        format!(
+            "loadmodule {}",
+            compile("tests/server/guard/neighbour.c", &directory.keep()).display()
+        )
     });
     &LINE
 }

@@ -1,7 +1,9 @@
 //! Tests when leases and cooldowns end, and by which clock.
 
-use crate::support::{Client, Server, Waiter, check, check_without_cron, eventually, now, pass, until};
 use crate::support::resp::Wire;
+use crate::support::{
+    Client, Server, Waiter, check, check_without_cron, eventually, now, pass, until,
+};
 use redis::Value;
 use std::fs;
 use std::time::Duration;

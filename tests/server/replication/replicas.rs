@@ -1,9 +1,9 @@
 //! Replicas receive each change of their master's locks, and never change them on their own.
 
-use crate::support::{Client, Server, Transcript, catch_up, check, eventually, replica_of};
-use crate::support::eventually::within;
-use std::time::Duration;
 use super::{assert_same, is_held_by};
+use crate::support::eventually::within;
+use crate::support::{Client, Server, Transcript, catch_up, check, eventually, replica_of};
+use std::time::Duration;
 
 fn link_is_up(replica: &mut Client) {
     eventually("the link is up", || (replica.info("master_link_status") == "up").then_some(()));

@@ -28,7 +28,13 @@ fn deployment(settings: &[&str]) -> [Server; 3] {
 }
 
 /// Tries to acquire a lock. Returns whether it was granted.
-fn acquires(client: &mut Client, key: usize, owner: &str, ttl_ms: u64, overlaps: &mut Overlaps) -> bool {
+fn acquires(
+    client: &mut Client,
+    key: usize,
+    owner: &str,
+    ttl_ms: u64,
+    overlaps: &mut Overlaps,
+) -> bool {
     let asked = now();
     let request = format!("LOCK.ACQUIRE k{key} {owner} {ttl_ms}");
     let reply = client.try_call(&request.split(' ').collect::<Vec<_>>());

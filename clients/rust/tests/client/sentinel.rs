@@ -1,7 +1,7 @@
 //! Tests that locks survive a failover by Sentinel.
 
-use super::support::sentinel::{MASTER, master_of, wait_until_all_known};
 use super::support::config::binary;
+use super::support::sentinel::{MASTER, master_of, wait_until_all_known};
 use super::support::server::free_port;
 use super::support::{Config, Sentinel, Server, catch_up, now, replica_of};
 use super::{KEY, SECOND, WAIT, expect_extension, expect_waiters, release, until};
