@@ -3,7 +3,8 @@
 
 use crate::campaign::Campaign;
 use crate::clients::{Clients, USUAL};
-use crate::history::{Grant, Rule, time};
+use crate::history::Rule;
+use crate::support::grant::{Grant, time};
 use crate::support::{Client, Config, Group, catch_up, eventually, pass};
 use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
 use redis::{Value, from_redis_value};

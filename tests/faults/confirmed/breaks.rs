@@ -8,8 +8,9 @@ use super::network::Link;
 use super::script::Trio;
 use super::{Deployment, Hosts, Setup, expect_one_holder};
 use crate::campaign::Campaign;
-use crate::clients::{Clients, lock};
+use crate::clients::Clients;
 use crate::history::Rule;
+use crate::support::grant::lock;
 use crate::support::until;
 use crate::target::{KEY, LONG_MAX_TTL, LONG_TTL, Target};
 

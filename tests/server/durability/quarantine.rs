@@ -1,0 +1,282 @@
+//! After a start or a promotion, a server with `redislock.quarantine yes` grants no locks until all
+//! lost leases have expired. After a pause of more than two seconds, a server with quarantine
+//! grants no locks for another two seconds.
+
+use crate::support::{
+    Client, Server, Waiter, compile, error_line, eventually, now, pass, replica_of,
+};
+use redis::Value;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+const ON: &str = "redislock.quarantine yes";
+/// The longest lease that the server may have lost.
+const MAX_TTL_MS: u64 = 600_000;
+const MAX_TTL: &str = "redislock.max-ttl-ms 600000";
+const AOF: [&str; 3] = [ON, MAX_TTL, "appendonly yes"];
+
+/// Returns the remaining time of the quarantine, in milliseconds.
+fn quarantine_left(client: &mut Client) -> u64 {
+    // Each call needs a new owner, because an owner that holds the lock can extend its lease even
+    // in quarantine.
+    let owner = format!("{:?}", now());
+    // LOCK.ACQUIRE returns nil if the lease of the previous owner has not expired yet.
+    let reply = eventually("a reply", || {
+        let reply = client.try_call(&["LOCK.ACQUIRE", "probe", &owner, "1"]);
+        (!matches!(reply, Ok(Value::Nil))).then_some(reply)
+    });
+    let Err(error) = reply else { return 0 };
+    let error = error_line(&error);
+    assert!(error.starts_with("QUARANTINE "), "{error}");
+    error.split(' ').rev().nth(1).and_then(|ms| ms.parse().ok()).expect("in N ms")
+}
+
+fn is_full(left_ms: u64) -> bool {
+    (MAX_TTL_MS - 60_000..=MAX_TTL_MS).contains(&left_ms)
+}
+
+/// Ends the quarantine that follows the first start of a server.
+fn end_quarantine(client: &mut Client) {
+    client.say("CONFIG SET redislock.quarantine no");
+    client.say("CONFIG SET redislock.quarantine yes");
+}
+
+/// Shuts down the server with SIGTERM or a command, and waits until it has exited.
+fn shut_down(server: &mut Server, how: &str) {
+    match how {
+        "SIGTERM" => server.signal("TERM"),
+        command => drop(server.client().try_call(&command.split(' ').collect::<Vec<_>>())),
+    }
+    server.wait_for_end();
+}
+
+#[test]
+fn without_quarantine_a_restarted_server_grants_at_once_and_leaves_no_file() {
+    let mut server = Server::with(&["appendonly yes"]);
+    server.client().acquired("k", "alice", 60_000);
+    server.crash();
+    server.client().acquired("other", "alice", 60_000);
+    shut_down(&mut server, "SHUTDOWN");
+    let files = fs::read_dir(server.directory()).expect("a directory").flatten();
+    let names: Vec<_> = files.map(|file| file.file_name().into_string().expect("text")).collect();
+    assert!(!names.iter().any(|name| name.contains("lock")), "{names:?}");
+}
+
+#[test]
+fn a_started_server_waits_for_the_longest_lease_that_it_may_have_granted() {
+    let mut server = Server::with(&[ON, MAX_TTL]);
+    assert!(is_full(quarantine_left(&mut server.client())), "it may have lost its files");
+    server.crash();
+    let mut client = server.client();
+    assert!(is_full(quarantine_left(&mut client)));
+    assert!(
+        (1..=MAX_TTL_MS)
+            .contains(&client.info("redislock_quarantine_left_ms").parse().expect("ms"))
+    );
+}
+
+#[test]
+fn waiters_are_granted_in_order_when_the_quarantine_ends() {
+    let mut server = Server::with(&[ON, "redislock.max-ttl-ms 1000"]);
+    let mut client = server.client();
+    let ttl = Duration::from_millis(1_000);
+    client.number("LOCK.ACQUIRE k alice 1000 BLOCK 0");
+    let granted = now();
+    server.crash();
+    let mut first = Waiter::asks(&server, "LOCK.ACQUIRE k bob 1000 BLOCK 0");
+    // With I/O threads, a request can overtake one that was sent earlier on another connection.
+    let mut client = server.client();
+    eventually("Bob's request has arrived", || {
+        (client.info("redislock_waiters") == "1" || !first.is_silent()).then_some(())
+    });
+    let mut second = Waiter::asks(&server, "LOCK.ACQUIRE k carol 1000 BLOCK 0");
+    let token = first.token();
+    assert!(granted.elapsed() >= ttl, "the lost lease had not expired");
+    server.client().release("k", "bob");
+    assert!(second.token() > token);
+}
+
+#[test]
+fn a_wait_for_a_free_lock_that_ends_in_quarantine_says_so() {
+    let server = Server::with(&[ON, MAX_TTL]);
+    let mut client = server.client();
+    let mut first = Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 300");
+    let mut second = Waiter::asks(&server, "LOCK.ACQUIRE k bob 1000 BLOCK 300");
+    for waiter in [&mut first, &mut second] {
+        let reply = waiter.reply();
+        assert!(reply.starts_with("-QUARANTINE "), "{reply}");
+    }
+    assert_eq!(client.info("redislock_wait_timeouts"), "2");
+}
+
+/// With `hz 1`, the server's cron runs one second and two seconds after the start, and the
+/// quarantine ends between them. One grant before the second cron is proof, however late a busy
+/// machine makes the others.
+#[test]
+fn waiters_do_not_wait_for_the_cron_when_the_quarantine_ends() {
+    eventually("a waiter gets the lock before the cron runs", || {
+        let server = Server::with(&[ON, "redislock.max-ttl-ms 1500", "hz 1"]);
+        let asked = now();
+        let left = quarantine_left(&mut server.client());
+        Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 0").token();
+        let late = asked.elapsed().saturating_sub(Duration::from_millis(left));
+        (left > 0 && late < Duration::from_millis(250)).then_some(())
+    });
+}
+
+#[test]
+fn known_holds_stay_valid_in_quarantine() {
+    let mut server = Server::with(&[&AOF[..], &["appendfsync always"]].concat());
+    let mut client = server.client();
+    end_quarantine(&mut client);
+    let token = client.acquired("k", "alice", 60_000);
+    server.crash();
+    let mut client = server.client();
+    assert!(is_full(quarantine_left(&mut client)));
+    assert_eq!(client.fence("k"), Some(token));
+    assert_eq!(client.acquire("k", "alice", 60_000), Some(token));
+    assert_eq!(client.acquire("k", "bob", 60_000), None, "it is held");
+    assert_eq!(client.number("LOCK.EXTEND k alice 60000"), 1);
+    assert_eq!(client.number(&format!("LOCK.GUARD k {token} INCR n")), 1);
+    assert_eq!(client.release("k", "alice"), 1);
+    let error = client.error_of("LOCK.ACQUIRE k bob 60000");
+    assert!(error.starts_with("QUARANTINE "), "{error}");
+}
+
+/// The quarantine depends on the current `max-ttl-ms`, not on longer leases from before the
+/// restart.
+#[test]
+fn an_old_lease_does_not_make_the_quarantine_longer() {
+    let mut server = Server::with(&["appendonly yes"]);
+    let mut client = server.client();
+    client.acquired("k", "alice", 3_600_000);
+    client.release("k", "alice");
+    server.kill();
+    server.configure(&[ON, MAX_TTL]);
+    server.start_again();
+    assert!(is_full(quarantine_left(&mut server.client())));
+}
+
+#[test]
+fn only_a_complete_shutdown_avoids_the_next_quarantine() {
+    let rdb = [ON, MAX_TTL, "save 3600 100000"];
+    std::thread::scope(|threads| {
+        for (settings, end, is_complete) in [
+            (&AOF[..], "SHUTDOWN", true),
+            (&AOF, "SHUTDOWN NOSAVE", true),
+            (&AOF, "SIGTERM", true),
+            (&rdb, "SHUTDOWN", true),
+            (&rdb, "SHUTDOWN NOSAVE", false),
+            (&[ON, MAX_TTL], "SHUTDOWN", false),
+            (&[ON, MAX_TTL], "SHUTDOWN SAVE", true),
+        ] {
+            threads.spawn(move || {
+                let mut server = Server::with(settings);
+                let mut client = server.client();
+                end_quarantine(&mut client);
+                let token = client.acquired("k", "alice", 60_000);
+                shut_down(&mut server, end);
+                server.start_again();
+                let mut client = server.client();
+                let left = quarantine_left(&mut client);
+                let what = format!("{settings:?}, {end}: {left} ms");
+                if is_complete {
+                    assert_eq!(left, 0, "{what}");
+                    assert_eq!(client.fence("k"), Some(token), "{what}");
+                    server.crash();
+                }
+                let left = quarantine_left(&mut server.client());
+                assert!(is_full(left), "{what}; after a crash: {left} ms");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_complete_shutdown_counts_only_for_the_next_start() {
+    let mut server = Server::with(&AOF);
+    end_quarantine(&mut server.client());
+    shut_down(&mut server, "SHUTDOWN");
+    server.start_once_with(&["redislock.quarantine no"]);
+    server.client().acquired("k", "alice", 60_000);
+    server.crash();
+    assert!(is_full(quarantine_left(&mut server.client())));
+}
+
+/// If the module cannot remove `redislock.complete`, the file may be left over from an earlier
+/// shutdown.
+#[test]
+fn a_complete_shutdown_does_not_count_if_its_file_cannot_be_removed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let library = compile("tests/server/durability/without_capabilities.c", folder.path());
+    let library = library.to_str().expect("UTF-8");
+    let mut server = Server::within(&AOF, &[("LD_PRELOAD", library)]);
+    end_quarantine(&mut server.client());
+    shut_down(&mut server, "SHUTDOWN");
+    let directory = server.directory().to_owned();
+    let set_mode = |mode| {
+        fs::set_permissions(&directory, Permissions::from_mode(mode)).expect("our own folder");
+    };
+    set_mode(0o500);
+    server.start_again();
+    let left = quarantine_left(&mut server.client());
+    set_mode(0o700);
+    assert!(is_full(left), "{left} ms");
+}
+
+#[test]
+fn config_set_ends_a_quarantine_and_begins_none() {
+    let mut server = Server::with(&[ON, MAX_TTL]);
+    let mut client = server.client();
+    let mut waiter = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 5000 BLOCK 0");
+    client.error_of("CONFIG SET redislock.quarantine no maxmemory-policy typo");
+    assert!(is_full(quarantine_left(&mut client)), "a failed command changes nothing");
+    client.say("CONFIG SET redislock.quarantine no");
+    waiter.token();
+    client.say("CONFIG SET redislock.quarantine yes");
+    assert_eq!(quarantine_left(&mut client), 0);
+    server.crash();
+    assert!(is_full(quarantine_left(&mut server.client())));
+}
+
+#[test]
+fn after_a_stall_a_server_grants_nothing_for_two_seconds() {
+    let server = Server::with(&[ON, "redislock.max-ttl-ms 1"]);
+    let mut client = server.client();
+    eventually("the first quarantine ends", || (quarantine_left(&mut client) == 0).then_some(()));
+    server.signal("STOP");
+    pass(Duration::from_millis(2_200));
+    let resumed = now();
+    server.signal("CONT");
+    let left = quarantine_left(&mut client);
+    let passed = resumed.elapsed().as_millis() as u64 + 1;
+    assert!(left <= 2_000 && left + passed >= 2_000, "{left} ms after {passed} ms");
+    Waiter::asks(&server, "LOCK.ACQUIRE k bob 1 BLOCK 0").token();
+    assert_eq!(quarantine_left(&mut client), 0);
+}
+
+#[test]
+fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
+    let master = Server::start();
+    let mut on_master = master.client();
+    let replica = replica_of(&master, &[ON, MAX_TTL, "min-replicas-max-lag 3"]);
+    on_master.acquired("long", "alice", 60_000);
+    on_master.acquired("short", "alice", 4_000);
+    on_master.say("LOCK.ACQUIRE session alice 60000 SESSION");
+    let mut on_replica = replica.client();
+    crate::support::catch_up(&mut on_master, &mut on_replica);
+    let promoted = now();
+    on_replica.say("REPLICAOF NO ONE");
+
+    // The old master may grant locks for another 5 s: `min-replicas-max-lag` plus two seconds.
+    let left = quarantine_left(&mut on_replica);
+    let passed = promoted.elapsed().as_millis() as u64 + 1;
+    let full = MAX_TTL_MS + 5_000;
+    assert!((full - passed..=full).contains(&left), "{left}");
+    assert_eq!(on_replica.number("LOCK.EXTEND long alice 60000"), 1);
+    let error = on_replica.error_of("LOCK.EXTEND short alice 60000");
+    assert!(error.starts_with("QUARANTINE "), "{error}");
+    eventually("the session ends", || (!on_replica.exists("session")).then_some(()));
+    assert_eq!(on_replica.number("LOCK.EXTEND session alice 60000"), 0);
+}

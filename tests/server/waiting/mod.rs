@@ -1,0 +1,10 @@
+//! Tests BLOCK, and the option SESSION, which ends a hold when its connection closes.
+
+mod connections;
+mod crowd;
+mod order;
+mod server_states;
+mod session;
+mod shutdown;
+mod timing;
+mod vanishing;
