@@ -126,7 +126,7 @@ func WithGenValueFunc(genValue func() (string, error)) Option {
 func WithValue(value string) Option {
 	return OptionFunc(func(m *Mutex) {
 		m.value = value
-		m.unanswered.Add(1) // The other mutex may have such a request.
+		m.mayArrive.Add(1) // The other mutex may have such a request.
 	})
 }
 

@@ -27,7 +27,7 @@ func (m *Mutex) startRepeat(ctx context.Context, err error) {
 		name: m.name, expiry: m.expiry, timeoutFactor: m.timeoutFactor, acquireOnExtend: m.acquireOnExtend,
 		pools: m.pools, quorum: m.quorum,
 	}
-	twin.unanswered.Store(m.unanswered.Load())
+	twin.mayArrive.Store(m.mayArrive.Load())
 	go func() {
 		r.released <- r.run(ctx, twin, err)
 		close(r.released)

@@ -33,13 +33,13 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 	args = append([]any{m.name, command}, args...)
 	acquires := command == "LOCK.ACQUIRE"
 	if acquires {
-		m.unanswered.Add(int64(len(m.pools)))
+		m.mayArrive.Add(int64(len(m.pools)))
 	}
 	for node, pool := range m.pools {
 		send := func() {
 			number, err := eval(limited, pool, args)
 			if acquires && (err == nil || err == errForeign) {
-				m.unanswered.Add(-1)
+				m.mayArrive.Add(-1)
 			}
 			replies <- reply{node, number, err}
 			if finished.Add(1) == int64(len(m.pools)) {
