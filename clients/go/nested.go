@@ -37,15 +37,18 @@ func Cause(ctx context.Context) error {
 // isBlockedBy reports whether the Mutex cannot be locked before one of these leases has ended.
 func (m *Mutex) isBlockedBy(leases []*lease) bool {
 	for _, key := range m.settings.keys {
-		held, allowed := 0, m.settings.holders
+		held := 0
+		allowed := m.settings.holders // The strictest mode among the holders counts.
 		for _, l := range leases {
 			if slices.Contains(l.keys, key) {
-				held, allowed = held+1, min(allowed, l.holders)
+				held++
+				allowed = min(allowed, l.holders)
 			}
 		}
 		if held > 0 && held >= allowed {
 			return true
 		}
 	}
+	// Even in a mode with room, one Mutex has only one holder.
 	return slices.Contains(leases, m.lease.Load())
 }
