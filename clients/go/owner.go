@@ -18,12 +18,13 @@ const maxName = 200
 
 // owner is the name that a lock and the locks inside it share, so that the server finds deadlocks.
 type owner struct {
-	name     string
+	name string
+
 	mu       sync.Mutex
 	requests int // those that wait or hold
 	// The owner must not request these keys: two requests would share a hold, or CANCEL has barred the owner.
-	first []string // those of the outermost lock
-	used  map[string]bool
+	first []string        // those of the outermost lock, so that a lock without nested ones needs no map
+	used  map[string]bool // those of the nested locks
 }
 
 // newOwner returns an owner that has one request, for these keys.
@@ -43,8 +44,11 @@ func (o *owner) admit(keys []string, outer []*lease) bool {
 			siblings--
 		}
 	}
+	if siblings > 0 {
+		return false
+	}
 	isUsed := func(key string) bool { return o.used[key] || slices.Contains(o.first, key) }
-	if siblings > 0 || len(o.used) > maxUsedKeys || slices.ContainsFunc(keys, isUsed) {
+	if len(o.used) > maxUsedKeys || slices.ContainsFunc(keys, isUsed) {
 		return false
 	}
 	o.requests++
