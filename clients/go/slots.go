@@ -6,17 +6,27 @@ import (
 	"sync"
 )
 
-const slots = 16384
+const (
+	slots = 16384
+	// polynomial is that of the CRC-16 with which a cluster maps keys to slots.
+	polynomial = 0x1021
+)
 
 // tagFor returns a hash tag with the cluster slot of key. The key itself may be too long for a channel, or contain "}".
-func tagFor(key string) string { return "{" + strconv.Itoa(int(tags()[slot(key)])) + "}" }
+func tagFor(key string) string {
+	number := tags()[slot(key)]
+	return "{" + strconv.Itoa(int(number)) + "}"
+}
 
 // tags returns, for each slot, a number whose digits hash to that slot.
 var tags = sync.OnceValue(func() *[slots]int32 {
 	var tags [slots]int32
-	for number, missing := int32(1), slots; missing > 0; number++ {
-		if tag := &tags[slot(strconv.Itoa(int(number)))]; *tag == 0 {
-			*tag, missing = number, missing-1
+	missing := slots
+	for number := int32(1); missing > 0; number++ {
+		index := slot(strconv.Itoa(int(number)))
+		if tags[index] == 0 {
+			tags[index] = number
+			missing--
 		}
 	}
 	return &tags
@@ -25,14 +35,17 @@ var tags = sync.OnceValue(func() *[slots]int32 {
 // slot returns the cluster slot of a key, which is a CRC-16 of the key or its hash tag. go-redis does not export it.
 func slot(key string) uint16 {
 	_, rest, _ := strings.Cut(key, "{")
-	if tag, _, closed := strings.Cut(rest, "}"); closed && tag != "" {
+	tag, _, isClosed := strings.Cut(rest, "}")
+	if isClosed && tag != "" {
 		key = tag
 	}
 	var crc uint16
 	for i := range len(key) {
 		crc ^= uint16(key[i]) << 8
 		for range 8 {
-			crc = crc<<1 ^ (crc>>15)*0x1021
+			topBit := crc >> 15
+			crc <<= 1
+			crc ^= topBit * polynomial
 		}
 	}
 	return crc % slots
