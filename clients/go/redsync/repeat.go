@@ -9,20 +9,21 @@ import (
 
 // repeat is a failed release that goes on in the background.
 type repeat struct {
-	value    string
-	stop     chan struct{}
-	released chan bool // gets the result
+	value    string        // the owner
+	stop     chan struct{} // has no buffer, so a send succeeds only between two releases
+	released chan bool     // gets the result once, and is then closed
 }
 
 // startRepeat logs the error of a release, and repeats the release until the lease ends.
 func (m *Mutex) startRepeat(ctx context.Context, err error) {
-	if m.repeat == nil || m.repeat.value != m.value {
+	hasLogged := m.repeat != nil && m.repeat.value == m.value
+	if !hasLogged {
 		slog.WarnContext(ctx, "redsync: a release has failed, so the lock may stay until its lease expires",
 			"key", m.name, "error", err)
 	}
 	r := &repeat{value: m.value, stop: make(chan struct{}), released: make(chan bool, 1)}
 	m.repeat = r
-	// The caller may use m meanwhile.
+	// A Mutex is not safe for concurrent use, and the caller may use m meanwhile. So the goroutine gets a copy.
 	twin := &Mutex{
 		name: m.name, expiry: m.expiry, timeoutFactor: m.timeoutFactor, acquireOnExtend: m.acquireOnExtend,
 		pools: m.pools, quorum: m.quorum,
@@ -34,6 +35,7 @@ func (m *Mutex) startRepeat(ctx context.Context, err error) {
 	}()
 }
 
+// run reports whether one of its releases has worked. The parameter err is the error of the first release.
 func (r *repeat) run(ctx context.Context, m *Mutex, err error) bool {
 	end := time.Now().Add(m.expiry) // No extension has reached further.
 	for pause := releasePause; mayPass(err) && time.Now().Before(end); pause = min(2*pause, time.Second) {
@@ -43,7 +45,8 @@ func (r *repeat) run(ctx context.Context, m *Mutex, err error) bool {
 			return false
 		}
 		var released map[int]int64
-		if released, err = m.release(ctx, r.value); len(released) >= m.quorum {
+		released, err = m.release(ctx, r.value)
+		if len(released) >= m.quorum {
 			return true
 		}
 	}
@@ -52,11 +55,15 @@ func (r *repeat) run(ctx context.Context, m *Mutex, err error) bool {
 
 // mayPass reports whether a failed release may work later. The pools of redsync have no common types of errors.
 func mayPass(err error) bool {
-	return err != nil && !isTaken(err) &&
-		!strings.Contains(err.Error(), "NOPERM") && !strings.Contains(err.Error(), "client is closed")
+	if err == nil || isTaken(err) {
+		return false
+	}
+	return !strings.Contains(err.Error(), "NOPERM") && !strings.Contains(err.Error(), "client is closed")
 }
 
-// stopRepeat ends the repeat for the present owner, and reports once whether that repeat has released the lock.
+// stopRepeat ends the repeat for the present owner, and reports whether that repeat has released the lock. It waits for
+// a release that is under way, which could otherwise overtake the caller's next command. A second call returns false,
+// as a second Unlock does.
 func (m *Mutex) stopRepeat() bool {
 	r := m.repeat
 	if r == nil || r.value != m.value {
