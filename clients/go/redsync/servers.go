@@ -15,19 +15,38 @@ import (
 // errForeign stands for WRONGTYPE, which callers get as ErrTaken.
 var errForeign = errors.New("the key holds other data, or a lock of the original redsync (WRONGTYPE)")
 
-// isTaken reports whether a majority of the servers have answered that the lock is not the caller's.
+// isTaken reports whether a majority of the servers have replied that the lock is not the caller's.
 func isTaken(err error) bool { return errors.As(err, new(*ErrTaken)) }
 
-// ask sends a command to all servers at the same time, and returns the positive replies by server index. It does not
-// wait for the last replies if a majority has already granted the same token.
+// serverReply is what eval has returned for one server. A positive number is a token or a success, 0 is a denial, and a
+// negative number is a position in the queue.
+type serverReply struct {
+	node   int
+	number int64
+	err    error
+}
+
+// outcome collects the replies to one command.
+type outcome struct {
+	numbers map[int]int64 // the positive replies, by server index
+	taken   []int         // the servers on which the lock is not the caller's
+	errs    error
+}
+
+// ask sends a command to all servers at the same time, and returns the positive replies by server index.
 func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]int64, error) {
-	type reply struct {
-		node   int
-		number int64
-		err    error
-	}
 	ctx = orBackground(ctx)
-	replies := make(chan reply, len(m.pools))
+	replies := m.sendToAll(ctx, command, args)
+	o := m.collect(ctx, command, replies)
+	if len(o.taken) >= m.quorum {
+		return o.numbers, &ErrTaken{Nodes: o.taken}
+	}
+	return o.numbers, o.errs
+}
+
+// sendToAll returns a channel with room for all replies, because the requests to slow servers outlast the call of ask.
+func (m *Mutex) sendToAll(ctx context.Context, command string, args []any) <-chan serverReply {
+	replies := make(chan serverReply, len(m.pools))
 	limited, cancel := m.limit(ctx, command)
 	var finished atomic.Int64
 	args = append([]any{m.name, command}, args...)
@@ -41,8 +60,9 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 			if acquires && (err == nil || err == errForeign) {
 				m.mayArrive.Add(-1)
 			}
-			replies <- reply{node, number, err}
-			if finished.Add(1) == int64(len(m.pools)) {
+			replies <- serverReply{node, number, err}
+			isLast := finished.Add(1) == int64(len(m.pools))
+			if isLast {
 				cancel()
 			}
 		}
@@ -52,48 +72,62 @@ func (m *Mutex) ask(ctx context.Context, command string, args ...any) (map[int]i
 			go send()
 		}
 	}
-	numbers := map[int]int64{}
-	var taken []int
-	var errs error
+	return replies
+}
+
+// collect reads the replies until the outcome is decided, or no more can be awaited.
+func (m *Mutex) collect(ctx context.Context, command string, replies <-chan serverReply) outcome {
+	o := outcome{numbers: map[int]int64{}}
 	var late <-chan time.Time // A single server has no time limit: without its reply, there is no result.
 	if len(m.pools) > 1 {
 		late = time.After(m.timeout())
 	}
-	for open := len(m.pools); open > 0; open-- {
+	for range m.pools {
 		select {
-		case r := <-replies:
-			if r.err == errForeign {
-				m.metForeignKey = true
-				r.err = nil
-			}
-			switch {
-			case r.err != nil:
-				errs = errors.Join(errs, &RedisError{Node: r.node, Err: r.err})
-			case r.number <= 0:
-				if m.position != -r.number {
-					m.position, m.moved = -r.number, time.Now()
-				}
-				taken = append(taken, r.node)
-				errs = errors.Join(errs, &ErrNodeTaken{Node: r.node})
-			default:
-				numbers[r.node] = r.number
+		case reply := <-replies:
+			m.record(&o, reply)
+			if m.isDecided(&o, command) {
+				return o
 			}
 		case <-late:
-			errs = errors.Join(errs, errors.New("redsync: a server does not answer"))
-			open = 0
+			o.errs = errors.Join(o.errs, errors.New("redsync: a server does not answer"))
+			return o
 		case <-ctx.Done():
-			errs = errors.Join(errs, ctx.Err())
-			open = 0
-		}
-		if m.failFast && max(len(numbers), len(taken)) >= m.quorum ||
-			command != "LOCK.RELEASE" && m.agreed(numbers) != 0 {
-			break
+			o.errs = errors.Join(o.errs, ctx.Err())
+			return o
 		}
 	}
-	if len(taken) >= m.quorum {
-		return numbers, &ErrTaken{Nodes: taken}
+	return o
+}
+
+func (m *Mutex) record(o *outcome, reply serverReply) {
+	if reply.err == errForeign {
+		m.metForeignKey = true
+		reply.err = nil
 	}
-	return numbers, errs
+	switch {
+	case reply.err != nil:
+		o.errs = errors.Join(o.errs, &RedisError{Node: reply.node, Err: reply.err})
+	case reply.number <= 0:
+		if m.position != -reply.number {
+			m.position = -reply.number
+			m.moved = time.Now()
+		}
+		o.taken = append(o.taken, reply.node)
+		o.errs = errors.Join(o.errs, &ErrNodeTaken{Node: reply.node})
+	default:
+		o.numbers[reply.node] = reply.number
+	}
+}
+
+// isDecided reports whether the caller need not wait for the remaining replies.
+func (m *Mutex) isDecided(o *outcome, command string) bool {
+	hasMajority := len(o.numbers) >= m.quorum || len(o.taken) >= m.quorum
+	if m.failFast && hasMajority {
+		return true
+	}
+	// A release waits for all servers, because the program may end after it.
+	return command != "LOCK.RELEASE" && m.agreed(o.numbers) != 0
 }
 
 // limit returns the context for the requests of one command.
@@ -138,8 +172,13 @@ func newScript(source string) *redis.Script {
 func exchange(ctx context.Context, pool redis.Pool, args []any) (any, error) {
 	script := commandScript
 	if commander, ok := pool.(Commander); ok {
-		reply, err := commander.LockCommand(ctx, append([]any{args[1], args[0]}, args[2:]...)...)
-		if reply != nil || err != nil || len(args) < 5 || args[4] != "QUEUE" {
+		key := args[0]
+		command := args[1]
+		words := append([]any{command, key}, args[2:]...)
+		reply, err := commander.LockCommand(ctx, words...)
+		queues := len(args) > 4 && args[4] == "QUEUE" // The options follow the owner and the ttl.
+		isWaiting := queues && reply == nil && err == nil
+		if !isWaiting {
 			return reply, err
 		}
 		script = positionScript
@@ -161,18 +200,22 @@ const (
 // repeatRelease runs after the error UNBLOCKED: the master has released the lock, but a failover can undo that. Any
 // reply counts as success, because the server returns 0 if the first release is still in effect.
 func repeatRelease(ctx context.Context, pool redis.Pool, args []any, err error) (any, error) {
-	for end := time.Now().Add(releaseTime); ctx.Err() == nil && time.Now().Before(end); {
+	end := time.Now().Add(releaseTime)
+	for ctx.Err() == nil && time.Now().Before(end) {
 		time.Sleep(releasePause)
-		if _, err = exchange(ctx, pool, args); err == nil || strings.Contains(err.Error(), "WRONGTYPE") {
+		_, err = exchange(ctx, pool, args)
+		if err == nil || strings.Contains(err.Error(), "WRONGTYPE") {
 			return int64(1), nil
 		}
 	}
 	return nil, err
 }
 
+// eval runs a command on one server, and explains its errors. The arguments are those of exchange.
 func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
+	command := args[1]
 	reply, err := exchange(ctx, pool, args)
-	if err != nil && args[1] == "LOCK.RELEASE" && strings.HasPrefix(err.Error(), "UNBLOCKED") {
+	if err != nil && command == "LOCK.RELEASE" && strings.HasPrefix(err.Error(), "UNBLOCKED") {
 		reply, err = repeatRelease(ctx, pool, args, err)
 	}
 	switch {
@@ -180,7 +223,7 @@ func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
 		number, _ := reply.(int64)
 		return number, nil
 	case strings.Contains(err.Error(), "WRONGTYPE"): // held by a program that still uses redsync
-		if args[1] == "LOCK.FENCE" {
+		if command == "LOCK.FENCE" {
 			return 1, nil
 		}
 		return 0, errForeign
