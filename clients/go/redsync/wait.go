@@ -30,7 +30,8 @@ func newWait(m *Mutex) *wait { return &wait{mutex: m, probed: time.Now()} }
 func (w *wait) try(ctx context.Context, value string, options []any) (bool, error) {
 	m := w.mutex
 	// In a quarantine, the server returns an error only to a request without QUEUE. The position in the queue stays.
-	if m.position != 0 && !w.warned && time.Since(w.probed) >= warnAfter {
+	isQueued := m.position != 0
+	if isQueued && !w.warned && time.Since(w.probed) >= warnAfter {
 		w.probed = time.Now()
 		ok, err := m.hold(ctx, "LOCK.ACQUIRE", value)
 		if ok {
@@ -44,7 +45,7 @@ func (w *wait) try(ctx context.Context, value string, options []any) (bool, erro
 	m.metForeignKey = false
 	ok, err := m.hold(ctx, "LOCK.ACQUIRE", value, options...)
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil: // The error is the caller's own doing.
 	case isTaken(err) && m.metForeignKey:
 		w.fail(asked, errForeign)
 	case err == nil || isTaken(err):
@@ -55,7 +56,7 @@ func (w *wait) try(ctx context.Context, value string, options []any) (bool, erro
 	return ok, err
 }
 
-// fail notes the error of a try, and logs it if the errors last.
+// fail records the error of a try, and logs it if the errors last.
 func (w *wait) fail(asked time.Time, err error) {
 	if w.trouble == nil {
 		w.troubleSince = asked
@@ -73,9 +74,16 @@ func (w *wait) end(result error) {
 	}
 }
 
+// warn logs at most one line for each wait.
 func (w *wait) warn(message string, err error) {
-	if w.warned || err == errForeign && !w.mutex.foreignKeys.add(w.mutex.name) {
+	if w.warned {
 		return
+	}
+	if err == errForeign {
+		isNew := w.mutex.foreignKeys.add(w.mutex.name)
+		if !isNew {
+			return
+		}
 	}
 	w.warned = true
 	slog.Warn(message, "key", w.mutex.name, "error", err)
