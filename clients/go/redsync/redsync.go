@@ -29,7 +29,7 @@ var (
 	// ErrFailed is returned if the context ends while Lock waits for its next try. If all tries fail, Lock returns the
 	// error of the last try, such as ErrTaken.
 	ErrFailed = upstream.ErrFailed
-	// ErrExtendFailed is returned if the new lease expires before the servers answer.
+	// ErrExtendFailed is returned if the new lease expires before the servers reply.
 	ErrExtendFailed = upstream.ErrExtendFailed
 	// ErrLockAlreadyExpired is returned by Unlock if nobody holds the lock.
 	ErrLockAlreadyExpired = upstream.ErrLockAlreadyExpired
@@ -126,11 +126,11 @@ func WithGenValueFunc(genValue func() (string, error)) Option {
 func WithValue(value string) Option {
 	return OptionFunc(func(m *Mutex) {
 		m.value = value
-		m.mayArrive.Add(1) // The other mutex may have such a request.
+		m.mayArrive.Add(1) // A request of the other mutex may still arrive, so Unlock sends CANCEL.
 	})
 }
 
-// WithFailFast makes all methods return as soon as a majority of the servers have given the same answer.
+// WithFailFast makes all methods return as soon as a majority of the servers have given the same reply.
 func WithFailFast(b bool) Option { return OptionFunc(func(m *Mutex) { m.failFast = b }) }
 
 // WithShufflePools has no effect, because the package sends requests to all servers at the same time.
