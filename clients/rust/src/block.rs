@@ -1,6 +1,6 @@
 //! The request with BLOCK, which a waiter sends when it has become first in its queue.
 
-use crate::block_pool::Place;
+use crate::blockers::Blocker;
 use crate::clock::{BootTime, millis};
 use crate::connection::Connection;
 use crate::error::Error;
@@ -19,7 +19,7 @@ const OVERTIME: Duration = Duration::from_secs(1);
 /// An open connection, which is reserved for one request.
 pub(crate) struct Block {
     master: Arc<Master>,
-    place: Arc<Place>,
+    blocker: Arc<Blocker>,
     connection: Arc<Connection>,
     /// Whether the server may still block the connection.
     is_unanswered: bool,
@@ -28,9 +28,9 @@ pub(crate) struct Block {
 impl Block {
     /// Waits until a connection is open. Returns `None` if the waiter can have none.
     pub async fn reserve(master: &Arc<Master>) -> Option<Self> {
-        let place = master.blocks.take(&master.endpoint)?;
-        let connection = place.connection().await?;
-        Some(Self { master: Arc::clone(master), place, connection, is_unanswered: false })
+        let blocker = master.blockers.take(&master.endpoint)?;
+        let connection = blocker.connection().await?;
+        Some(Self { master: Arc::clone(master), blocker, connection, is_unanswered: false })
     }
 
     /// Sends the request, which blocks at most until `end`. Returns `None` if it was not sent.
@@ -60,7 +60,7 @@ impl Block {
         self.is_unanswered = reply.as_ref().is_err_and(|error| error.code().is_none());
         if self.is_unanswered {
             // A proxy that has forgotten this connection has probably forgotten the others too.
-            self.master.blocks.disconnect(&self.master.endpoint);
+            self.master.blockers.disconnect(&self.master.endpoint);
         }
         let reply = router.judge_blocked(key, &self.master, &self.connection, reply);
         let notifier = channel.map(|_| (Arc::clone(&self.master), Topic::Losses));
@@ -72,7 +72,7 @@ impl Block {
 impl Drop for Block {
     fn drop(&mut self) {
         if self.is_unanswered {
-            self.master.blocks.remove(&self.place);
+            self.master.blockers.remove(&self.blocker);
         }
     }
 }

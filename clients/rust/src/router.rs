@@ -3,7 +3,7 @@
 //! In a cluster, the client learns the slots from redirections. The cluster client of the crate
 //! `redis` needs permission for CLUSTER SLOTS, and has no connection for a single `SESSION`.
 
-use crate::block_pool::BlockPool;
+use crate::blockers::Blockers;
 use crate::clock::{BootTime, sleep_until};
 use crate::cluster::{ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
@@ -61,7 +61,7 @@ struct Search {
 pub(crate) struct Router {
     topology: Topology,
     pub opener: Arc<Opener>,
-    blocks: Arc<BlockPool>,
+    blockers: Arc<Blockers>,
     /// The servers that the user has named.
     pub seeds: Vec<Arc<Master>>,
     /// The seeds, and the servers that sentinels and the cluster have named.
@@ -84,12 +84,12 @@ pub(crate) struct Answer {
 impl Router {
     pub fn new(topology: Topology, seeds: Vec<ConnectionInfo>) -> Arc<Self> {
         let opener = Arc::new(Opener::new());
-        let blocks = Arc::new(BlockPool::new());
-        let seeds = Vec::from_iter(seeds.into_iter().map(|it| Master::new(it, &opener, &blocks)));
+        let blockers = Arc::new(Blockers::new());
+        let seeds = Vec::from_iter(seeds.into_iter().map(|it| Master::new(it, &opener, &blockers)));
         Arc::new(Self {
             topology,
             opener,
-            blocks,
+            blockers,
             nodes: Mutex::new(seeds.clone()),
             seeds,
             masters: Mutex::new(HashMap::new()),
@@ -303,7 +303,7 @@ impl Router {
         let mut nodes = lock(&self.nodes);
         let known = nodes.iter().find(|node| node.server.addr() == server.addr()).cloned();
         known.unwrap_or_else(|| {
-            let node = Master::new(server, &self.opener, &self.blocks);
+            let node = Master::new(server, &self.opener, &self.blockers);
             nodes.push(Arc::clone(&node));
             node
         })

@@ -10,17 +10,17 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The limit for one client, over all masters and runtimes.
-const MAX_CONNECTIONS: usize = 8;
+const MAX_BLOCKERS: usize = 8;
 /// The pause after a connection has failed to open. A full server must not get a try at each turn.
 const PAUSE: Duration = Duration::from_secs(10);
 
-pub(crate) struct BlockPool {
-    places: Mutex<Vec<Arc<Place>>>,
+pub(crate) struct Blockers {
+    all: Mutex<Vec<Arc<Blocker>>>,
     room: Arc<Semaphore>,
 }
 
 /// The place of one connection. It is taken while a waiter has a reference to it.
-pub(crate) struct Place {
+pub(crate) struct Blocker {
     runtime: runtime::Id,
     master: Arc<Endpoint>,
     lazy: Arc<LazyConnection>,
@@ -28,60 +28,60 @@ pub(crate) struct Place {
     _permit: OwnedSemaphorePermit,
 }
 
-impl BlockPool {
+impl Blockers {
     pub fn new() -> Self {
-        Self { places: Mutex::new(Vec::new()), room: Arc::new(Semaphore::new(MAX_CONNECTIONS)) }
+        Self { all: Mutex::new(Vec::new()), room: Arc::new(Semaphore::new(MAX_BLOCKERS)) }
     }
 
     /// Opens the first connection to a master in the background.
     pub fn prepare(&self, master: &Arc<Endpoint>) {
-        let mut places = lock(&self.places);
-        let first = places.iter().find(|place| place.leads_to(master)).cloned();
-        if let Some(place) = first.or_else(|| self.add(&mut places, master)) {
-            place.lazy.prepare(master, PAUSE);
+        let mut all = lock(&self.all);
+        let first = all.iter().find(|blocker| blocker.leads_to(master)).cloned();
+        if let Some(blocker) = first.or_else(|| self.add(&mut all, master)) {
+            blocker.lazy.prepare(master, PAUSE);
         }
     }
 
     /// Takes a place for one request, unless all are taken.
-    pub fn take(&self, master: &Arc<Endpoint>) -> Option<Arc<Place>> {
-        let mut places = lock(&self.places);
-        let fitting = || places.iter().filter(|place| is_free(place) && place.leads_to(master));
-        let open = fitting().find(|place| place.lazy.usable(master).is_some());
-        if let Some(place) = open.or_else(|| fitting().next()) {
-            return Some(Arc::clone(place));
+    pub fn take(&self, master: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
+        let mut all = lock(&self.all);
+        let fitting = || all.iter().filter(|blocker| is_free(blocker) && blocker.leads_to(master));
+        let open = fitting().find(|blocker| blocker.lazy.usable(master).is_some());
+        if let Some(blocker) = open.or_else(|| fitting().next()) {
+            return Some(Arc::clone(blocker));
         }
         // Connections to other masters, and those of ended runtimes, must not fill the pool for good.
         if self.room.available_permits() == 0 {
-            let unused = places.iter().position(is_free)?;
-            places.remove(unused);
+            let unused = all.iter().position(is_free)?;
+            all.remove(unused);
         }
-        self.add(&mut places, master)
+        self.add(&mut all, master)
     }
 
-    fn add(&self, places: &mut Vec<Arc<Place>>, master: &Arc<Endpoint>) -> Option<Arc<Place>> {
+    fn add(&self, all: &mut Vec<Arc<Blocker>>, master: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;
-        let place = Arc::new(Place {
+        let blocker = Arc::new(Blocker {
             runtime: Handle::current().id(),
             master: Arc::clone(master),
             lazy: Arc::default(),
             _permit: permit,
         });
-        places.push(Arc::clone(&place));
-        Some(place)
+        all.push(Arc::clone(&blocker));
+        Some(blocker)
     }
 
     /// Closes the connection of a place as soon as its waiter has dropped it.
-    pub fn remove(&self, place: &Arc<Place>) {
-        lock(&self.places).retain(|other| !Arc::ptr_eq(other, place));
+    pub fn remove(&self, blocker: &Arc<Blocker>) {
+        lock(&self.all).retain(|other| !Arc::ptr_eq(other, blocker));
     }
 
     /// Closes each connection to a master as soon as no request waits on it.
     pub fn disconnect(&self, master: &Arc<Endpoint>) {
-        lock(&self.places).retain(|place| !Arc::ptr_eq(&place.master, master));
+        lock(&self.all).retain(|blocker| !Arc::ptr_eq(&blocker.master, master));
     }
 }
 
-impl Place {
+impl Blocker {
     /// Waits until the connection is open. Returns `None` if it cannot be had.
     pub async fn connection(&self) -> Option<Arc<Connection>> {
         self.lazy.connect(&self.master, PAUSE).await.ok()
@@ -92,6 +92,6 @@ impl Place {
     }
 }
 
-fn is_free(place: &Arc<Place>) -> bool {
-    Arc::strong_count(place) == 1
+fn is_free(blocker: &Arc<Blocker>) -> bool {
+    Arc::strong_count(blocker) == 1
 }
