@@ -24,9 +24,9 @@ impl log::Log for Stderr {
 }
 
 /// Reports that `run` has dropped the work because of a loss.
-struct Witness(Hold);
+struct StopReporter(Hold);
 
-impl Drop for Witness {
+impl Drop for StopReporter {
     fn drop(&mut self) {
         if self.0.is_lost() {
             println!("stopped");
@@ -106,7 +106,7 @@ async fn lock_by_hand(locks: Client, mut lines: UnboundedReceiver<String>) {
 
 async fn work(hold: Hold, mut lines: UnboundedReceiver<String>) -> Result<(), Error> {
     println!("held {}", hold.token());
-    let _witness = Witness(hold.clone());
+    let _reporter = StopReporter(hold.clone());
     while let Some(line) = lines.recv().await {
         match &line.split(' ').collect::<Vec<_>>()[..] {
             ["lock", ..] => {

@@ -22,7 +22,7 @@ pub(crate) struct Block {
     blocker: Arc<Blocker>,
     connection: Arc<Connection>,
     /// Whether the server may still block the connection.
-    is_unanswered: bool,
+    may_be_blocked: bool,
 }
 
 impl Block {
@@ -30,7 +30,7 @@ impl Block {
     pub async fn reserve(master: &Arc<Master>) -> Option<Self> {
         let blocker = master.blockers.take(&master.endpoint)?;
         let connection = blocker.connection().await?;
-        Some(Self { master: Arc::clone(master), blocker, connection, is_unanswered: false })
+        Some(Self { master: Arc::clone(master), blocker, connection, may_be_blocked: false })
     }
 
     /// Sends the request, which blocks at most until `end`. Returns `None` if it was not sent.
@@ -54,11 +54,11 @@ impl Block {
         let mut acquire = lock.acquire_command(owner);
         acquire.arg("BLOCK").arg(millis(time));
         acquire.arg(channel.as_ref().map(|channel| ("NOTIFY", channel)));
-        self.is_unanswered = true;
+        self.may_be_blocked = true;
         let asked = BootTime::now();
         let reply = self.connection.call(&acquire, time + OVERTIME).await;
-        self.is_unanswered = reply.as_ref().is_err_and(|error| error.code().is_none());
-        if self.is_unanswered {
+        self.may_be_blocked = reply.as_ref().is_err_and(|error| error.code().is_none());
+        if self.may_be_blocked {
             // A proxy that has forgotten this connection has probably forgotten the others too.
             self.master.blockers.disconnect(&self.master.endpoint);
         }
@@ -71,7 +71,7 @@ impl Block {
 /// The request of the next waiter must not wait behind one that was given up.
 impl Drop for Block {
     fn drop(&mut self) {
-        if self.is_unanswered {
+        if self.may_be_blocked {
             self.master.blockers.remove(&self.blocker);
         }
     }

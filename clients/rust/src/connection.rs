@@ -119,7 +119,7 @@ impl Connection {
         self.is_retired.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps further commands away until the server answers on this connection. Closing it would
+    /// Keeps further commands away until the server replies on this connection. Closing it would
     /// give its place on a full server to another client.
     pub fn set_aside(&self) {
         let mut check = lock(&self.check);

@@ -20,7 +20,7 @@ pub(crate) struct LazyConnection {
 
 #[derive(Default)]
 struct State {
-    /// A silent connection stays here until it answers, or until its successor is open.
+    /// A silent connection stays here until it replies, or until its successor is open.
     connection: Option<Arc<Connection>>,
     /// The address, and the task that connects to it. The task outlasts impatient callers.
     opening: Option<(String, Background)>,
@@ -39,7 +39,7 @@ impl LazyConnection {
         let mut state = lock(&self.state);
         let connection = state.connection.clone();
         let connection = connection.filter(|it| it.is_usable() && it.address == master.address)?;
-        // A connection that has answered after all needs no successor.
+        // A connection that has replied after all needs no successor.
         if state.opening.take().is_some() {
             self.opening_ended.notify_waiters();
         }

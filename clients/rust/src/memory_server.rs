@@ -57,7 +57,7 @@ impl State {
     }
 }
 
-/// Answers the commands of the crate as a server would.
+/// Executes the commands of the crate as a server would.
 pub(crate) struct Server {
     pub channels: Arc<Channels>,
     state: Mutex<State>,
@@ -93,7 +93,7 @@ impl Server {
         requests.push(request);
     }
 
-    pub fn answer(&self, command: &Cmd) -> Result<Value, Error> {
+    pub fn execute(&self, command: &Cmd) -> Result<Value, Error> {
         let words: Vec<_> = command.args_iter().map(bytes).collect();
         let name = &words[0];
         let mut state = self.state();

@@ -5,7 +5,7 @@ use crate::clock::BootTime;
 use crate::error::Error;
 use crate::master::Master;
 use crate::master::Route;
-use crate::router::Answer;
+use crate::router::RawReply;
 use crate::subscription::{Since, Topic};
 use redis::{Cmd, Value};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Reply {
         let router = client.router();
         if let Some(channel) = client.channel(topic) {
             match router.call(route, command.clone().arg("NOTIFY").arg(channel)).await {
-                Ok(Answer { sent, value, master }) => {
+                Ok(RawReply { sent, value, master }) => {
                     let notifier = master.map(|master| (master, topic));
                     return Ok(Self { asked: sent, value, notifier });
                 }
@@ -45,7 +45,7 @@ impl Reply {
         client: &Client,
         route: Route<'_>,
     ) -> Result<Self, Error> {
-        let Answer { sent, value, .. } = client.router().call(route, command).await?;
+        let RawReply { sent, value, .. } = client.router().call(route, command).await?;
         Ok(Self { asked: sent, value, notifier: None })
     }
 

@@ -74,7 +74,7 @@ pub(crate) struct Router {
 }
 
 /// A reply that is no error.
-pub(crate) struct Answer {
+pub(crate) struct RawReply {
     /// The time before the command was sent, but after its connection was open.
     pub sent: BootTime,
     pub value: Value,
@@ -136,16 +136,20 @@ impl Router {
     }
 
     /// Sends a command to the master of its key. Repeats the command only after a redirection.
-    pub async fn call(self: &Arc<Self>, route: Route<'_>, command: &Cmd) -> Result<Answer, Error> {
+    pub async fn call(
+        self: &Arc<Self>,
+        route: Route<'_>,
+        command: &Cmd,
+    ) -> Result<RawReply, Error> {
         let sent = BootTime::now();
         if let Some(server) = self.memory() {
-            return Ok(Answer { sent, value: server.answer(command)?, master: None });
+            return Ok(RawReply { sent, value: server.execute(command)?, master: None });
         }
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
             let reply = command.query_async(&mut manager.clone()).await;
             let value = reply.map_err(|it| Error::from_redis("connection manager", it))?;
-            return Ok(Answer { sent, value, master: None });
+            return Ok(RawReply { sent, value, master: None });
         }
         let slot = self.slot(route.key);
         if route.lane == Lane::Requests && !route.is_release {
@@ -162,7 +166,7 @@ impl Router {
                 lock(&self.masters).insert(slot, Arc::clone(&master));
             }
             let error = match self.send(&master, route, command, is_asking).await {
-                Ok(answer) => return Ok(answer),
+                Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
             let next = redirection(&error, &master.server);
@@ -213,7 +217,7 @@ impl Router {
         route: Route<'_>,
         command: &Cmd,
         is_asking: bool,
-    ) -> Result<Answer, Error> {
+    ) -> Result<RawReply, Error> {
         let lazy = route.session.map_or_else(|| master.choose(route.lane), Arc::clone);
         let mut connection = master.connection(&lazy, route).await?;
         // A guarded command is never repeated, so PING first checks an idle connection.
@@ -227,7 +231,7 @@ impl Router {
         let sent = BootTime::now();
         let reply = self.exchange(master, &connection, route, command, is_asking).await;
         let value = self.judge(master, &connection, route.lane, reply)?;
-        Ok(Answer { sent, value, master: Some(Arc::clone(master)) })
+        Ok(RawReply { sent, value, master: Some(Arc::clone(master)) })
     }
 
     /// Refuses the reply of a replaced master, and drops the connections that a reply outdates.

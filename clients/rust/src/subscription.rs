@@ -177,7 +177,7 @@ async fn serve(
     }
 }
 
-/// Waits until a silent connection answers or breaks, or returns a new one that has opened first.
+/// Waits until a silent connection replies or breaks, or returns a new one that has opened first.
 async fn outlast_silence<F: Future<Output = Result<Connection, Error>>>(
     silent: &Connection,
     open: impl Fn() -> F,
