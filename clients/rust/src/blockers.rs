@@ -22,7 +22,7 @@ pub(crate) struct Blockers {
 /// The place of one connection. It is taken while a waiter has a reference to it.
 pub(crate) struct Blocker {
     runtime: runtime::Id,
-    master: Arc<Endpoint>,
+    endpoint: Arc<Endpoint>,
     lazy: Arc<LazyConnection>,
     /// A place that has left the pool counts until its waiter drops it.
     _permit: OwnedSemaphorePermit,
@@ -34,19 +34,20 @@ impl Blockers {
     }
 
     /// Opens the first connection to a master in the background.
-    pub fn prepare(&self, master: &Arc<Endpoint>) {
+    pub fn prepare(&self, endpoint: &Arc<Endpoint>) {
         let mut all = lock(&self.all);
-        let first = all.iter().find(|blocker| blocker.leads_to(master)).cloned();
-        if let Some(blocker) = first.or_else(|| self.add(&mut all, master)) {
-            blocker.lazy.prepare(master, PAUSE);
+        let first = all.iter().find(|blocker| blocker.leads_to(endpoint)).cloned();
+        if let Some(blocker) = first.or_else(|| self.add(&mut all, endpoint)) {
+            blocker.lazy.prepare(endpoint, PAUSE);
         }
     }
 
     /// Takes a place for one request, unless all are taken.
-    pub fn take(&self, master: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
+    pub fn take(&self, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
         let mut all = lock(&self.all);
-        let fitting = || all.iter().filter(|blocker| is_free(blocker) && blocker.leads_to(master));
-        let open = fitting().find(|blocker| blocker.lazy.usable(master).is_some());
+        let fitting =
+            || all.iter().filter(|blocker| is_free(blocker) && blocker.leads_to(endpoint));
+        let open = fitting().find(|blocker| blocker.lazy.usable(endpoint).is_some());
         if let Some(blocker) = open.or_else(|| fitting().next()) {
             return Some(Arc::clone(blocker));
         }
@@ -55,14 +56,14 @@ impl Blockers {
             let unused = all.iter().position(is_free)?;
             all.remove(unused);
         }
-        self.add(&mut all, master)
+        self.add(&mut all, endpoint)
     }
 
-    fn add(&self, all: &mut Vec<Arc<Blocker>>, master: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
+    fn add(&self, all: &mut Vec<Arc<Blocker>>, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;
         let blocker = Arc::new(Blocker {
             runtime: Handle::current().id(),
-            master: Arc::clone(master),
+            endpoint: Arc::clone(endpoint),
             lazy: Arc::default(),
             _permit: permit,
         });
@@ -76,19 +77,19 @@ impl Blockers {
     }
 
     /// Closes each connection to a master as soon as no request waits on it.
-    pub fn disconnect(&self, master: &Arc<Endpoint>) {
-        lock(&self.all).retain(|blocker| !Arc::ptr_eq(&blocker.master, master));
+    pub fn disconnect(&self, endpoint: &Arc<Endpoint>) {
+        lock(&self.all).retain(|blocker| !Arc::ptr_eq(&blocker.endpoint, endpoint));
     }
 }
 
 impl Blocker {
     /// Waits until the connection is open. Returns `None` if it cannot be had.
     pub async fn connection(&self) -> Option<Arc<Connection>> {
-        self.lazy.connect(&self.master, PAUSE).await.ok()
+        self.lazy.connect(&self.endpoint, PAUSE).await.ok()
     }
 
-    fn leads_to(&self, master: &Arc<Endpoint>) -> bool {
-        Arc::ptr_eq(&self.master, master) && self.runtime == Handle::current().id()
+    fn leads_to(&self, endpoint: &Arc<Endpoint>) -> bool {
+        Arc::ptr_eq(&self.endpoint, endpoint) && self.runtime == Handle::current().id()
     }
 }
 

@@ -35,10 +35,11 @@ impl LazyConnection {
     }
 
     /// Returns the connection if it leads to this master, and works.
-    pub fn usable(&self, master: &Endpoint) -> Option<Arc<Connection>> {
+    pub fn usable(&self, endpoint: &Endpoint) -> Option<Arc<Connection>> {
         let mut state = lock(&self.state);
         let connection = state.connection.clone();
-        let connection = connection.filter(|it| it.is_usable() && it.address == master.address)?;
+        let connection =
+            connection.filter(|it| it.is_usable() && it.address == endpoint.address)?;
         // A connection that has replied after all needs no successor.
         if state.opening.take().is_some() {
             self.opening_ended.notify_waiters();
@@ -48,14 +49,14 @@ impl LazyConnection {
 
     /// Returns the connection, and opens it if necessary. After a failure, returns the same error
     /// until `pause` has passed.
-    pub async fn connect(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) -> Opened {
+    pub async fn connect(self: &Arc<Self>, endpoint: &Arc<Endpoint>, pause: Duration) -> Opened {
         let start = BootTime::now();
         loop {
             let opening_ended = self.opening_ended.notified();
-            if let Some(connection) = self.usable(master) {
+            if let Some(connection) = self.usable(endpoint) {
                 return Ok(connection);
             }
-            if let Some(opened) = self.outcome_or_open(master, start, pause) {
+            if let Some(opened) = self.outcome_or_open(endpoint, start, pause) {
                 return opened;
             }
             opening_ended.await;
@@ -63,15 +64,15 @@ impl LazyConnection {
     }
 
     /// Works like [`Self::connect`], but does not wait for the connection.
-    pub fn prepare(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) {
-        if self.usable(master).is_none() {
-            self.outcome_or_open(master, BootTime::now(), pause);
+    pub fn prepare(self: &Arc<Self>, endpoint: &Arc<Endpoint>, pause: Duration) {
+        if self.usable(endpoint).is_none() {
+            self.outcome_or_open(endpoint, BootTime::now(), pause);
         }
     }
 
     fn outcome_or_open(
         self: &Arc<Self>,
-        master: &Arc<Endpoint>,
+        endpoint: &Arc<Endpoint>,
         start: BootTime,
         pause: Duration,
     ) -> Option<Opened> {
@@ -84,29 +85,29 @@ impl LazyConnection {
             Some((ended, None)) if *ended > start => return state.connection.clone().map(Ok),
             _ => {}
         }
-        if state.opening.as_ref().is_none_or(|(address, _)| *address != master.address) {
-            state.opening = Some((master.address.clone(), self.open(master)));
+        if state.opening.as_ref().is_none_or(|(address, _)| *address != endpoint.address) {
+            state.opening = Some((endpoint.address.clone(), self.open(endpoint)));
         }
         None
     }
 
-    fn open(self: &Arc<Self>, master: &Arc<Endpoint>) -> Background {
+    fn open(self: &Arc<Self>, endpoint: &Arc<Endpoint>) -> Background {
         // The master owns this task, so the task must keep neither the master nor this place.
         let lazy = Arc::downgrade(self);
-        let owner = Arc::downgrade(master);
-        let opener = Arc::clone(&master.opener);
-        let server = master.server.clone();
+        let owner = Arc::downgrade(endpoint);
+        let opener = Arc::clone(&endpoint.opener);
+        let server = endpoint.server.clone();
         Background::spawn(async move {
             let opened = opener.open(&server, |_| {}).await;
-            let (Some(lazy), Some(master)) = (lazy.upgrade(), owner.upgrade()) else { return };
+            let (Some(lazy), Some(endpoint)) = (lazy.upgrade(), owner.upgrade()) else { return };
             let mut state = lock(&lazy.state);
             // Without this entry, a command already uses the earlier connection again.
-            if state.opening.take_if(|(address, _)| *address == master.address).is_none() {
+            if state.opening.take_if(|(address, _)| *address == endpoint.address).is_none() {
                 return;
             }
             state.outcome = Some((BootTime::now(), opened.as_ref().err().cloned()));
             if let Ok(connection) = opened {
-                master.set_connected();
+                endpoint.set_connected();
                 state.connection = Some(Arc::new(connection));
             }
             lazy.opening_ended.notify_waiters();

@@ -84,10 +84,10 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    pub fn start(master: &Endpoint, channels: &Arc<Channels>) -> Self {
+    pub fn start(endpoint: &Endpoint, channels: &Arc<Channels>) -> Self {
         let (wishes, received) = mpsc::unbounded_channel();
-        let opener = Arc::clone(&master.opener);
-        let task = serve(master.server.clone(), opener, Arc::clone(channels), received);
+        let opener = Arc::clone(&endpoint.opener);
+        let task = serve(endpoint.server.clone(), opener, Arc::clone(channels), received);
         Self { wishes, known: HashMap::new(), _task: Background::spawn(task) }
     }
 
