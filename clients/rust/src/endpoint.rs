@@ -1,4 +1,7 @@
-//! What a new connection needs to know of its server.
+//! The address of one server, and the means to connect to it.
+//!
+//! A `Master` owns its connections, and they need this to open. It is a type of its own, so that
+//! their modules need not import `Master` in turn.
 
 use crate::opener::Opener;
 use redis::ConnectionInfo;
@@ -6,8 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) struct Endpoint {
+    /// The address, with the login and the settings of a connection.
     pub server: ConnectionInfo,
+    /// The address as text, for errors and comparisons.
     pub address: String,
+    /// All endpoints of a client share it.
     pub opener: Arc<Opener>,
     has_connected: AtomicBool,
 }
@@ -22,7 +28,8 @@ impl Endpoint {
         })
     }
 
-    /// Returns whether a connection has ever been opened.
+    /// Returns whether a connection has ever been opened. Until one endpoint has had one, the address
+    /// may be wrong, so a wait ends at a refused connection. Afterwards, that counts as an outage.
     pub fn has_connected(&self) -> bool {
         self.has_connected.load(Ordering::Relaxed)
     }
