@@ -1,4 +1,4 @@
-//! A place for one connection, which is opened when it is first needed.
+//! One connection, which is opened when it is first needed, and replaced when it fails.
 
 use crate::background::Background;
 use crate::clock::BootTime;
@@ -24,8 +24,13 @@ struct State {
     connection: Option<Arc<Connection>>,
     /// The address, and the task that connects to it. The task outlasts impatient callers.
     opening: Option<(String, Background)>,
-    /// When the latest opening has ended, and its error.
-    outcome: Option<(BootTime, Option<Error>)>,
+    outcome: Option<Outcome>,
+}
+
+/// How the latest opening has ended.
+enum Outcome {
+    Opened { at: BootTime },
+    Failed { at: BootTime, error: Error },
 }
 
 impl LazyConnection {
@@ -34,7 +39,7 @@ impl LazyConnection {
         lock(&self.state).connection.clone()
     }
 
-    /// Returns the connection if it leads to this master, and works.
+    /// Returns the connection if it leads to this endpoint, and works.
     pub fn usable(&self, endpoint: &Endpoint) -> Option<Arc<Connection>> {
         let mut state = lock(&self.state);
         let connection = state.connection.clone();
@@ -52,6 +57,7 @@ impl LazyConnection {
     pub async fn connect(self: &Arc<Self>, endpoint: &Arc<Endpoint>, pause: Duration) -> Opened {
         let start = BootTime::now();
         loop {
+            // This comes before the checks, so that an opening which ends during them is not missed.
             let opening_ended = self.opening_ended.notified();
             if let Some(connection) = self.usable(endpoint) {
                 return Ok(connection);
@@ -70,6 +76,8 @@ impl LazyConnection {
         }
     }
 
+    /// Returns the outcome that a caller who began at `start` has to accept. If there is none, makes
+    /// sure that an opening is under way.
     fn outcome_or_open(
         self: &Arc<Self>,
         endpoint: &Arc<Endpoint>,
@@ -78,11 +86,11 @@ impl LazyConnection {
     ) -> Option<Opened> {
         let mut state = lock(&self.state);
         match &state.outcome {
-            Some((ended, Some(error))) if *ended + pause > start => {
+            Some(Outcome::Failed { at, error }) if *at + pause > start => {
                 return Some(Err(error.clone()));
             }
             // A new connection that has broken at once gives its error to the command.
-            Some((ended, None)) if *ended > start => return state.connection.clone().map(Ok),
+            Some(Outcome::Opened { at }) if *at > start => return state.connection.clone().map(Ok),
             _ => {}
         }
         if state.opening.as_ref().is_none_or(|(address, _)| *address != endpoint.address) {
@@ -92,23 +100,29 @@ impl LazyConnection {
     }
 
     fn open(self: &Arc<Self>, endpoint: &Arc<Endpoint>) -> Background {
-        // The master owns this task, so the task must keep neither the master nor this place.
-        let lazy = Arc::downgrade(self);
-        let owner = Arc::downgrade(endpoint);
+        // Dropping `self` ends this task, so the task must not keep `self` alive.
+        let weak_lazy = Arc::downgrade(self);
+        let weak_endpoint = Arc::downgrade(endpoint);
         let opener = Arc::clone(&endpoint.opener);
         let server = endpoint.server.clone();
         Background::spawn(async move {
             let opened = opener.open(&server, |_| {}).await;
-            let (Some(lazy), Some(endpoint)) = (lazy.upgrade(), owner.upgrade()) else { return };
+            let Some(lazy) = weak_lazy.upgrade() else { return };
+            let Some(endpoint) = weak_endpoint.upgrade() else { return };
             let mut state = lock(&lazy.state);
+            let own_entry = state.opening.take_if(|(address, _)| *address == endpoint.address);
             // Without this entry, a command already uses the earlier connection again.
-            if state.opening.take_if(|(address, _)| *address == endpoint.address).is_none() {
+            if own_entry.is_none() {
                 return;
             }
-            state.outcome = Some((BootTime::now(), opened.as_ref().err().cloned()));
-            if let Ok(connection) = opened {
-                endpoint.set_connected();
-                state.connection = Some(Arc::new(connection));
+            let at = BootTime::now();
+            match opened {
+                Ok(connection) => {
+                    state.outcome = Some(Outcome::Opened { at });
+                    endpoint.set_connected();
+                    state.connection = Some(Arc::new(connection));
+                }
+                Err(error) => state.outcome = Some(Outcome::Failed { at, error }),
             }
             lazy.opening_ended.notify_waiters();
         })
