@@ -14,17 +14,21 @@ const MAX_BLOCKERS: usize = 8;
 /// The pause after a connection has failed to open. A full server must not get a try at each turn.
 const PAUSE: Duration = Duration::from_secs(10);
 
+/// The pool of a client's blockers.
 pub(crate) struct Blockers {
     all: Mutex<Vec<Arc<Blocker>>>,
+    /// Has a permit for each further blocker that the limit allows.
     room: Arc<Semaphore>,
 }
 
-/// The place of one connection. It is taken while a waiter has a reference to it.
+/// One connection for blocked requests. It is taken while a waiter has a reference to it, so even a
+/// waiter whose future is dropped gives it back.
 pub(crate) struct Blocker {
+    /// Only this runtime may use the connection, because an idle runtime reads no replies.
     runtime: runtime::Id,
     endpoint: Arc<Endpoint>,
     lazy: Arc<LazyConnection>,
-    /// A place that has left the pool counts until its waiter drops it.
+    /// A blocker that has left the pool counts until its waiter drops it.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -42,7 +46,7 @@ impl Blockers {
         }
     }
 
-    /// Takes a place for one request, unless all are taken.
+    /// Takes a blocker for one request, unless all are taken. It prefers one that is open.
     pub fn take(&self, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
         let mut all = lock(&self.all);
         let fitting =
@@ -71,7 +75,7 @@ impl Blockers {
         Some(blocker)
     }
 
-    /// Closes the connection of a place as soon as its waiter has dropped it.
+    /// Closes the connection of a blocker as soon as its waiter has dropped it.
     pub fn remove(&self, blocker: &Arc<Blocker>) {
         lock(&self.all).retain(|other| !Arc::ptr_eq(other, blocker));
     }
@@ -93,6 +97,7 @@ impl Blocker {
     }
 }
 
+/// Returns whether only the pool has a reference. The caller must have the mutex of the pool.
 fn is_free(blocker: &Arc<Blocker>) -> bool {
     Arc::strong_count(blocker) == 1
 }
