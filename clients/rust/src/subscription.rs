@@ -42,6 +42,7 @@ impl Topic {
 
 /// Since when a channel has been subscribed. The sender is dropped when the subscription ends.
 pub(crate) type Since = watch::Receiver<Option<BootTime>>;
+/// Asks the task of a subscription for a topic. The task reports the start through the sender.
 type Wish = (Topic, watch::Sender<Option<BootTime>>);
 
 /// The channels of a client, and the listeners that their messages wake.
@@ -137,9 +138,11 @@ async fn serve(
     let open = || opener.open(&server, receive.clone());
     let mut connection = match open().await {
         Ok(connection) => connection,
+        // While this task lasts, no owner starts another one. So the sleep spaces the tries.
         Err(error) if error.kind() == ErrorKind::Unavailable => return sleep(BACK_OFF).await,
         Err(_) => return sleep(HEARTBEAT).await,
     };
+    // Dropping one of these senders tells its owners that they may miss messages.
     let mut subscribed = Vec::new();
     loop {
         let reply = tokio::select! {
