@@ -1,4 +1,4 @@
-//! A place for one connection, which is opened when it is first needed.
+//! One connection, which is opened when it is first needed, and replaced when it fails.
 
 use crate::background::Background;
 use crate::clock::BootTime;
@@ -20,12 +20,17 @@ pub(crate) struct LazyConnection {
 
 #[derive(Default)]
 struct State {
-    /// A silent connection stays here until it answers, or until its successor is open.
+    /// A silent connection stays here until it replies, or until its successor is open.
     connection: Option<Arc<Connection>>,
     /// The address, and the task that connects to it. The task outlasts impatient callers.
     opening: Option<(String, Background)>,
-    /// When the latest opening has ended, and its error.
-    outcome: Option<(BootTime, Option<Error>)>,
+    outcome: Option<Outcome>,
+}
+
+/// How the latest opening has ended.
+enum Outcome {
+    Opened { at: BootTime },
+    Failed { at: BootTime, error: Error },
 }
 
 impl LazyConnection {
@@ -34,12 +39,13 @@ impl LazyConnection {
         lock(&self.state).connection.clone()
     }
 
-    /// Returns the connection if it leads to this master, and works.
-    pub fn usable(&self, master: &Endpoint) -> Option<Arc<Connection>> {
+    /// Returns the connection if it leads to this endpoint, and works.
+    pub fn usable(&self, endpoint: &Endpoint) -> Option<Arc<Connection>> {
         let mut state = lock(&self.state);
         let connection = state.connection.clone();
-        let connection = connection.filter(|it| it.is_usable() && it.address == master.address)?;
-        // A connection that has answered after all needs no successor.
+        let connection =
+            connection.filter(|it| it.is_usable() && it.address == endpoint.address)?;
+        // A connection that has replied after all needs no successor.
         if state.opening.take().is_some() {
             self.opening_ended.notify_waiters();
         }
@@ -48,14 +54,15 @@ impl LazyConnection {
 
     /// Returns the connection, and opens it if necessary. After a failure, returns the same error
     /// until `pause` has passed.
-    pub async fn connect(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) -> Opened {
+    pub async fn connect(self: &Arc<Self>, endpoint: &Arc<Endpoint>, pause: Duration) -> Opened {
         let start = BootTime::now();
         loop {
+            // This comes before the checks, so that an opening which ends during them is not missed.
             let opening_ended = self.opening_ended.notified();
-            if let Some(connection) = self.usable(master) {
+            if let Some(connection) = self.usable(endpoint) {
                 return Ok(connection);
             }
-            if let Some(opened) = self.outcome_or_open(master, start, pause) {
+            if let Some(opened) = self.outcome_or_open(endpoint, start, pause) {
                 return opened;
             }
             opening_ended.await;
@@ -63,51 +70,59 @@ impl LazyConnection {
     }
 
     /// Works like [`Self::connect`], but does not wait for the connection.
-    pub fn prepare(self: &Arc<Self>, master: &Arc<Endpoint>, pause: Duration) {
-        if self.usable(master).is_none() {
-            self.outcome_or_open(master, BootTime::now(), pause);
+    pub fn prepare(self: &Arc<Self>, endpoint: &Arc<Endpoint>, pause: Duration) {
+        if self.usable(endpoint).is_none() {
+            self.outcome_or_open(endpoint, BootTime::now(), pause);
         }
     }
 
+    /// Returns the outcome that a caller who began at `start` has to accept. If there is none, makes
+    /// sure that an opening is under way.
     fn outcome_or_open(
         self: &Arc<Self>,
-        master: &Arc<Endpoint>,
+        endpoint: &Arc<Endpoint>,
         start: BootTime,
         pause: Duration,
     ) -> Option<Opened> {
         let mut state = lock(&self.state);
         match &state.outcome {
-            Some((ended, Some(error))) if *ended + pause > start => {
+            Some(Outcome::Failed { at, error }) if *at + pause > start => {
                 return Some(Err(error.clone()));
             }
             // A new connection that has broken at once gives its error to the command.
-            Some((ended, None)) if *ended > start => return state.connection.clone().map(Ok),
+            Some(Outcome::Opened { at }) if *at > start => return state.connection.clone().map(Ok),
             _ => {}
         }
-        if state.opening.as_ref().is_none_or(|(address, _)| *address != master.address) {
-            state.opening = Some((master.address.clone(), self.open(master)));
+        if state.opening.as_ref().is_none_or(|(address, _)| *address != endpoint.address) {
+            state.opening = Some((endpoint.address.clone(), self.open(endpoint)));
         }
         None
     }
 
-    fn open(self: &Arc<Self>, master: &Arc<Endpoint>) -> Background {
-        // The master owns this task, so the task must keep neither the master nor this place.
-        let lazy = Arc::downgrade(self);
-        let owner = Arc::downgrade(master);
-        let opener = Arc::clone(&master.opener);
-        let server = master.server.clone();
+    fn open(self: &Arc<Self>, endpoint: &Arc<Endpoint>) -> Background {
+        // Dropping `self` ends this task, so the task must not keep `self` alive.
+        let weak_lazy = Arc::downgrade(self);
+        let weak_endpoint = Arc::downgrade(endpoint);
+        let opener = Arc::clone(&endpoint.opener);
+        let server = endpoint.server.clone();
         Background::spawn(async move {
             let opened = opener.open(&server, |_| {}).await;
-            let (Some(lazy), Some(master)) = (lazy.upgrade(), owner.upgrade()) else { return };
+            let Some(lazy) = weak_lazy.upgrade() else { return };
+            let Some(endpoint) = weak_endpoint.upgrade() else { return };
             let mut state = lock(&lazy.state);
+            let own_entry = state.opening.take_if(|(address, _)| *address == endpoint.address);
             // Without this entry, a command already uses the earlier connection again.
-            if state.opening.take_if(|(address, _)| *address == master.address).is_none() {
+            if own_entry.is_none() {
                 return;
             }
-            state.outcome = Some((BootTime::now(), opened.as_ref().err().cloned()));
-            if let Ok(connection) = opened {
-                master.set_connected();
-                state.connection = Some(Arc::new(connection));
+            let at = BootTime::now();
+            match opened {
+                Ok(connection) => {
+                    state.outcome = Some(Outcome::Opened { at });
+                    endpoint.set_connected();
+                    state.connection = Some(Arc::new(connection));
+                }
+                Err(error) => state.outcome = Some(Outcome::Failed { at, error }),
             }
             lazy.opening_ended.notify_waiters();
         })

@@ -42,6 +42,7 @@ impl Topic {
 
 /// Since when a channel has been subscribed. The sender is dropped when the subscription ends.
 pub(crate) type Since = watch::Receiver<Option<BootTime>>;
+/// Asks the task of a subscription for a topic. The task reports the start through the sender.
 type Wish = (Topic, watch::Sender<Option<BootTime>>);
 
 /// The channels of a client, and the listeners that their messages wake.
@@ -84,10 +85,10 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    pub fn start(master: &Endpoint, channels: &Arc<Channels>) -> Self {
+    pub fn start(endpoint: &Endpoint, channels: &Arc<Channels>) -> Self {
         let (wishes, received) = mpsc::unbounded_channel();
-        let opener = Arc::clone(&master.opener);
-        let task = serve(master.server.clone(), opener, Arc::clone(channels), received);
+        let opener = Arc::clone(&endpoint.opener);
+        let task = serve(endpoint.server.clone(), opener, Arc::clone(channels), received);
         Self { wishes, known: HashMap::new(), _task: Background::spawn(task) }
     }
 
@@ -137,9 +138,11 @@ async fn serve(
     let open = || opener.open(&server, receive.clone());
     let mut connection = match open().await {
         Ok(connection) => connection,
+        // While this task lasts, no owner starts another one. So the sleep spaces the tries.
         Err(error) if error.kind() == ErrorKind::Unavailable => return sleep(BACK_OFF).await,
         Err(_) => return sleep(HEARTBEAT).await,
     };
+    // Dropping one of these senders tells its owners that they may miss messages.
     let mut subscribed = Vec::new();
     loop {
         let reply = tokio::select! {
@@ -177,7 +180,7 @@ async fn serve(
     }
 }
 
-/// Waits until a silent connection answers or breaks, or returns a new one that has opened first.
+/// Waits until a silent connection replies or breaks, or returns a new one that has opened first.
 async fn outlast_silence<F: Future<Output = Result<Connection, Error>>>(
     silent: &Connection,
     open: impl Fn() -> F,
