@@ -33,7 +33,7 @@ final class Loss {
         return isFirst;
     }
 
-    /** Is like `report`, but leaves the warning to a later call of `log`. */
+    /** Is like `report`, but logs nothing. Many programs never unlock a fixed lease, so its end is expected. */
     boolean reportQuietly(String reason, @Nullable Throwable cause) {
         var error = new LockLostException(request.label() + ": lost, because " + reason, cause);
         if (!first.compareAndSet(null, error)) return false;
@@ -41,7 +41,7 @@ final class Loss {
         return true;
     }
 
-    /** Callers often ask isHeldByCurrentThread before they unlock, and then never see the exception. */
+    /** Logs a loss once. Hold.isHeld calls this too, because a caller that gets false may never see the exception. */
     void log() {
         LockLostException reason = first.get();
         if (reason == null || !isLogged.compareAndSet(false, true)) return;
