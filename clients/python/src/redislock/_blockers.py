@@ -32,6 +32,7 @@ class Blocker:
 
     @property
     def is_usable(self) -> bool:
+        """False if it is outdated, or if any connection to its master has failed or been silent since its reply."""
         health = self.master.health
         return health.allows(self.connection) and not health.suspects(self.connection)
 
