@@ -66,8 +66,11 @@ fn the_filter_exists_only_while_the_setting_is_on() {
     }
 }
 
+/// Reads only this module's line, because Redis 8 lists its own modules too.
 fn has_filter(node: &mut Node) -> bool {
-    !node.admin.text("INFO modules").contains(",filters=0,")
+    let modules = node.admin.text("INFO modules");
+    let line = modules.lines().find(|line| line.starts_with("module:name=redislock,"));
+    !line.expect("the module's line").contains(",filters=0,")
 }
 
 #[test]
