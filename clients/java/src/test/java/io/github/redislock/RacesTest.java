@@ -64,8 +64,10 @@ class RacesTest extends Scene {
         Locks own = closeLater(Locks.of(client));
         Router router = own.acquire("other", LONG).lease.request.router;
         take("k");
+        // The first waiter would block on another connection, whose replies have no order with the PING below.
+        server.call("LOCK.ACQUIRE", "k", "first", 600_000, "QUEUE", 600_000);
         own.acquireAsync("k");
-        server.expectWaiters("k", 1);
+        server.expectWaiters("k", 2);
         var repeats = new CompletableFuture<Integer>();
         router.loop.run(() -> {
             for (Listeners.Listener listener : router.listeners.all()) {
