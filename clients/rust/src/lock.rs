@@ -156,9 +156,9 @@ impl Lock {
         self
     }
 
-    /// For `redis-lock run`, whose only wait begins without a subscription. The server says only
-    /// once that a waiter is next, so the waiter asks for that message only when it can hear it. It
-    /// joins the queue with its second request.
+    /// For `redis-lock run`, whose only wait begins without a subscription. The waiter can thus miss
+    /// the message that it is next. So it drops NOTIFY until it has subscribed, and the server then
+    /// sends the message again.
     #[doc(hidden)]
     pub fn waits_once(mut self) -> Self {
         self.waits_once = true;

@@ -30,17 +30,20 @@ fn is_first(waiters: &[Waiter], waiter: &Waiter) -> bool {
 
 impl Messages {
     pub fn on_request(&mut self, waiters: &[Waiter], request: &Request, reply: &Reply) {
-        let name = request.notify.as_deref().filter(|it| it.ends_with(b"+next"));
-        if matches!(request.wait(), Wait::Queue { .. })
-            && *reply == Reply::Nil
-            && let Some(waiter) = name.and_then(|name| find(waiters, name))
-            && waiter.has_queued
-        {
+        if !matches!(request.wait(), Wait::Queue { .. }) || *reply != Reply::Nil {
+            return;
+        }
+        let name = channel(&request.full_keys(), &request.owner);
+        let Some(waiter) = find(waiters, &name).filter(|it| it.has_queued) else { return };
+        if request.notify.as_ref().is_some_and(|it| it.ends_with(b"+next")) {
             self.asked.insert(waiter.id);
+        } else {
+            self.asked.remove(&waiter.id);
+            self.told.remove(&waiter.id);
         }
     }
 
-    /// Only a first waiter that has asked gets the message, and only once.
+    /// Only a first waiter that has asked gets the message, and only once until it stops asking.
     pub fn check_effects(&mut self, waiters: &[Waiter], effects: &[Seen]) {
         for (_, effect) in effects {
             let Effect::Publish { channel, message } = effect else { continue };

@@ -52,6 +52,12 @@ impl World {
             let (again, _) = self.send(index, &request);
             assert_eq!(again, reply, "same-answer: a repeat must get the same token");
         }
+        // A waiter that may have missed its message asks for it again.
+        let is_queued = matches!(request.wait(), Wait::Queue { .. }) && reply == Reply::Nil;
+        if is_queued && self.random.u32(..5) == 0 {
+            self.send(index, &Request { notify: None, ..request.clone() });
+            self.send(index, &request);
+        }
     }
 
     /// Returns each hold, alone and together with the other holds of its owner.

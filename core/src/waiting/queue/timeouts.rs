@@ -53,6 +53,7 @@ impl Queues {
                 waiter.kept_until = waiter.kept_until.max(Some(now.after(keep)));
                 waiter.keep = keep;
                 waiter.has_queued = true;
+                waiter.knows_it_is_next &= notify.is_some();
                 if notify.is_some() || waiter.extras.is_some() {
                     waiter.extras.get_or_insert_default().notify = notify.map(Bytes::from);
                 }
