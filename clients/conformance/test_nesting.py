@@ -1,5 +1,6 @@
 """Nested locks."""
 
+import itertools
 import time
 from collections import Counter
 from typing import Any
@@ -82,25 +83,32 @@ def test_nested_after_giving_up(scene: Scene) -> None:
 
 
 def test_nested_twice(scene: Scene) -> None:
-    worker, key = scene.holder(), "{k}inner"
+    worker = scene.holder()
+    owner = scene.hold()["owner"]
+    keys = (f"{{k}}inner{number}" for number in itertools.count())
     scene.record()
-    # After a late reply, the server may still know the owner, so the next nested lock rightly gets one of its own.
-    is_prompt = True
-    for _ in range(3):
-        scene.take(key)
-        worker.send(f"lock key={key}")
-        (waiter,) = eventually("it waits", lambda: scene.server.call("LOCK.INFO", key)["queue"])
-        assert waiter["owner"] == scene.hold()["owner"] or not is_prompt
-        freed_at = time.monotonic()
-        scene.free(key)
-        worker.read("inner ok")
-        is_prompt &= worker.at < freed_at + BRIEF_S + scene.setup.round_trip_s / 2
+
+    def nest_three_times() -> str | None:
+        """Returns the key, or None after a late release. The next nested lock then rightly gets an owner of its own."""
+        key = next(keys)
+        for _ in range(3):
+            scene.take(key)
+            worker.send(f"lock key={key}")
+            (waiter,) = eventually("it waits", lambda: scene.server.call("LOCK.INFO", key)["queue"])
+            assert waiter["owner"] == owner
+            freed_at = time.monotonic()
+            scene.free(key)
+            worker.read("inner ok")
+            if worker.at >= freed_at + BRIEF_S + scene.setup.round_trip_s / 2:
+                return None
+        return key
+
+    key = eventually("three releases in a row are prompt", nest_three_times)
 
     def is_released_plainly() -> bool:
-        return any(waiter["owner"] in words and "CANCEL" not in words for _, words in scene.commands("RELEASE"))
+        return any(key in words and owner in words and "CANCEL" not in words for _, words in scene.commands("RELEASE"))
 
-    if is_prompt:
-        eventually("a release does not bar the owner with CANCEL", is_released_plainly)
+    eventually("a release does not bar the owner with CANCEL", is_released_plainly)
     finish(worker)
 
 
