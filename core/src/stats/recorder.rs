@@ -46,7 +46,7 @@ pub struct FamilyInfo<'a> {
     pub waiters: u64,
     /// The total time spent waiting, including the time of the present waiters.
     pub wait_sum_us: u64,
-    /// The longest time since the last grant, among the held locks that have waiters now.
+    /// The largest age of a lock's newest hold, among the locks that have waiters now.
     pub blocking_hold_us: u64,
     /// Whether the name is one of the operator's patterns.
     pub is_pattern: bool,
