@@ -306,3 +306,17 @@ func TestTimeoutsBeforeTheFirstReplyDoNotEndAWait(t *testing.T) {
 	}))
 	lock(t, t.Context(), closing(t, redislock.New(client)).Mutex("key"))
 }
+
+func TestSeveralMastersOfAClusterSlotsFunctionAreNoFailover(t *testing.T) {
+	t.Parallel()
+	var lookups atomic.Int64
+	first, _, cluster := startTwoMasters(t, func() { lookups.Add(1) })
+	lock(t, t.Context(), closing(t, redislock.New(cluster)).Mutex("{b}"))
+	eventually(t, "the holder has subscribed", func() bool { return first.calls(t, "subscribe") > 0 })
+	enough := lookups.Load() + 10
+	eventually(t, "the package has looked the master up often", func() bool { return lookups.Load() >= enough })
+	// A late first lookup also replaces the subscription.
+	if count := first.calls(t, "subscribe"); count > 2 {
+		t.Error("the holder has subscribed ", count, " times")
+	}
+}

@@ -93,6 +93,20 @@ func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
 	return node, closing(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.address}}))
 }
 
+// startTwoMasters joins two servers with a ClusterSlots function. The first has the tag {b}, and the second {key}.
+func startTwoMasters(t *testing.T, onLookup func()) (first, second *server, cluster *redis.ClusterClient) {
+	first = startServer(t)
+	second = startServer(t)
+	slots := func(context.Context) ([]redis.ClusterSlot, error) {
+		onLookup()
+		return []redis.ClusterSlot{
+			{Start: 0, End: 8191, Nodes: []redis.ClusterNode{{Addr: first.address}}},
+			{Start: 8192, End: 16383, Nodes: []redis.ClusterNode{{Addr: second.address}}},
+		}, nil
+	}
+	return first, second, closing(t, redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: slots}))
+}
+
 // closing closes a client after the test.
 func closing[T io.Closer](t *testing.T, client T) T {
 	t.Cleanup(func() { _ = client.Close() })
