@@ -211,3 +211,28 @@ func TestARefusedBlockerIsNotOpenedAgainAtEachMessage(t *testing.T) {
 		t.Error(dials.Load(), " connections were opened")
 	}
 }
+
+func TestIdleBlockersMakeRoomForAnotherMaster(t *testing.T) {
+	t.Parallel()
+	first, second, cluster := startTwoMasters(t, func() {})
+	locks := closing(t, redislock.New(cluster))
+	// This hold keeps the connections to the first master open.
+	lock(t, t.Context(), locks.Mutex("{b}leader"))
+
+	var keys []string
+	for number := range 8 {
+		key := fmt.Sprint("{b}", number)
+		keys = append(keys, key)
+		check(t, first.Do(t.Context(), "LOCK.ACQUIRE", key, "holder", time.Minute.Milliseconds()).Err())
+		inBackground(t.Context(), locks, key)
+	}
+	eventually(t, "all blockers lead to the first master", func() bool {
+		for _, key := range keys {
+			first.sayNext(t, key)
+		}
+		return first.InfoMap(t.Context(), "clients").Item("Clients", "blocked_clients") == "8"
+	})
+	check(t, first.Del(t.Context(), keys...).Err())
+
+	waitAsNext(t, locks, second, "{key}", func() bool { return second.isBlocking(t) })
+}
