@@ -31,6 +31,7 @@ func (ls *listeners) remove(r *request) {
 	}
 }
 
+// isEmpty reports whether no lock is in use. Each request is listed until its release or loss.
 func (ls *listeners) isEmpty() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -73,7 +73,8 @@ pub(crate) async fn sleep_until(end: BootTime) {
     }
 }
 
-/// Converts a duration to milliseconds, the unit of the lock commands.
+/// Converts a duration to milliseconds, the unit of the lock commands. An endless one leaves room
+/// for additions.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 2)
 }

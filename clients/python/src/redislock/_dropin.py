@@ -44,7 +44,7 @@ class _Extender(BaseLocks):
         end = now() + self._connector.opening_time + REPLY_TIMEOUT
         words = request.command("EXTEND", milliseconds(Settings.ttl))
         call = Call(request.keys[0], words, lambda: end - now())
-        call.patient = True
+        call.awaits_opening = True
         call = run(request, _steps.send(request, call))
         if not call.result():
             raise LockError(f"cannot extend the lock {request.label}: does the client use SELECT, or change its keys?")
