@@ -11,6 +11,7 @@ mod file;
 mod filter;
 mod group;
 mod inherited;
+pub mod large_writes;
 mod members;
 mod merge;
 mod newest;

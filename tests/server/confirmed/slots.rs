@@ -1,6 +1,7 @@
 //! Confirmed grants in a cluster with two shards.
 
 use super::group::{CLUSTER, Node, join, meet};
+use super::large_writes::check_beside_large_writes;
 use super::reasons::{OTHER_GROUP, assert_long_doubt};
 use super::{assert_kept, shut_down};
 use crate::support::cluster::{give, is_ready, migrate, open, state_of_move};
@@ -99,7 +100,7 @@ fn a_master_takes_over_a_lock_only_while_a_replica_reports() {
 /// Redis continues an atomic migration after a failed command, so refusing a command would lose the
 /// lock.
 #[test]
-fn an_atomic_migration_survives_questions_and_a_silent_replica() {
+fn an_atomic_migration_survives_questions_requests_for_reports_and_a_silent_replica() {
     let version = Server::start().version();
     if !version.exports_whole_slots() && !version.imports_whole_slots() {
         return eprintln!("skipped: this server migrates only single keys");
@@ -123,6 +124,11 @@ fn an_atomic_migration_survives_questions_and_a_silent_replica() {
     it.target.reaches("redislock_locks", "1");
     it.replica.server.signal("CONT");
     it.ask();
+    // The check pauses the clients, which makes Redis start its migration again.
+    if version.exports_whole_slots() {
+        let [master, replicas @ ..] = it.source.each_ref().map(|node| &node.server);
+        check_beside_large_writes(master, replicas, "redislock");
+    }
     match version.exports_whole_slots() {
         true => it.source[0].admin.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0"),
         false => it.source[0].admin.call(&["DEBUG", "ASM-FAILPOINT", "", ""]),

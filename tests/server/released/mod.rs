@@ -50,6 +50,7 @@ mod stream;
 mod upgrade;
 mod upgrade_conf;
 mod upgrade_files;
+mod upgrade_reports;
 mod upgrade_steps;
 
 const AOF: &str = "appendonly yes";

@@ -1,0 +1,41 @@
+//! Released replicas under a master that asks for their offsets.
+
+use super::{CONFIRM, installed};
+use crate::confirmed::large_writes::check_beside_large_writes;
+use crate::support::config::module;
+use crate::support::{Group, Release, catch_up};
+
+for_each_release! {
+    #[ignore = "needs the git history: make test-upgrade"]
+    a_released_replica_reports_when_asked_and_logs_no_error,
+}
+
+fn a_released_replica_reports_when_asked_and_logs_no_error(release: Release) {
+    // The first release lacks the setting, and never reports on its own.
+    let confirms = release.module() != Release::FIRST.module();
+    let settings: &[&str] = if confirms { &[CONFIRM] } else { &[] };
+    let mut group = Group::join([
+        installed::start(&module(), &[CONFIRM]),
+        installed::start(&release.module(), settings),
+        installed::start(&release.module(), settings),
+    ]);
+    installed::switch_off_and_on(&group.servers[0]);
+    let mut master = group.client(0);
+    // Version 0.1.0 logs an error if LOCK._END names a key of another type.
+    let keys = ["", "{redislock}:0"];
+    for key in keys {
+        master.call(&["SET", key, "mine"]);
+    }
+    master.insist("LOCK.ACQUIRE k alice 600000");
+    let replicas = [&group.servers[1], &group.servers[2]];
+    if confirms {
+        check_beside_large_writes(&group.servers[0], replicas, "foo");
+    }
+    for replica in replicas {
+        let mut client = replica.client();
+        catch_up(&mut master, &mut client);
+        assert!(!replica.log().contains("CRITICAL"));
+        assert_eq!(keys.map(|key| client.bytes(&["GET", key])), [b"mine"; 2]);
+    }
+    group.assert_healthy();
+}
