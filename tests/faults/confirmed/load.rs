@@ -9,13 +9,16 @@ use std::time::Duration;
 
 const HOLDERS: usize = 4;
 
+/// A replica receives a write of this size in several pieces.
+const WRITE_BYTES: usize = 80_000;
+
 /// Each trial has its own keys, so that the harm of one trial does not count again in the next
 /// trial.
 const KEYS_PER_TRIAL: u32 = 100;
 
 pub fn plan(ports: &[u16], ttl: Duration, campaign: &Campaign) -> Plan {
     let first_key = campaign.trial() as u32 * KEYS_PER_TRIAL;
-    Plan { ports: ports.to_vec(), ttl, first_key, holders: HOLDERS }
+    Plan { ports: ports.to_vec(), ttl, first_key, holders: HOLDERS, write_bytes: Some(WRITE_BYTES) }
 }
 
 /// Shows that the load finds each kind of harm that an ordinary event must not do.

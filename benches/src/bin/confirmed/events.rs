@@ -139,7 +139,7 @@ pub fn measure(mut site: Site, lease_ms: u64, event: Event) -> Result<Outcome> {
     }
     grants.await_one()?;
     let ttl = Duration::from_millis(lease_ms);
-    let plan = Plan { ports: site.group.ports(), ttl, first_key: 0, holders: HOLDERS };
+    let plan = Plan { ports: site.group.ports(), ttl, holders: HOLDERS, ..Plan::default() };
     let load = Load::start(plan, &mut fastrand::Rng::new());
     // The sentinels check the master once a second, so the result depends on when the event begins.
     std::thread::sleep(Duration::from_millis(fastrand::u64(..1_000)));
