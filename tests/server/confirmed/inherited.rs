@@ -64,6 +64,20 @@ fn an_explicit_no_wins_and_config_rewrite_writes_the_missing_line() {
 }
 
 #[test]
+fn a_member_accepts_each_value_that_its_error_lists() {
+    let mut trio = Trio::start();
+    shut_down(&mut trio.servers[1]);
+    start_with(&mut trio.servers[1], "redislock.confirm-grants unset");
+    let mut client = trio.client(1);
+    let error = client.error_of("CONFIG SET redislock.confirm-grants maybe");
+    assert!(error.ends_with(": no, yes, unset"), "{error}");
+    for (value, result) in [("unset", "yes"), ("no", "no"), ("unset", "no"), ("yes", "yes")] {
+        switch(&mut client, value);
+        assert_eq!(setting(&trio.servers[1]), result);
+    }
+}
+
+#[test]
 fn a_server_that_runs_alone_names_the_cure() {
     let mut trio = Trio::start();
     trio.servers.iter_mut().rev().for_each(shut_down);
