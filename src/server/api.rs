@@ -133,6 +133,16 @@ impl Flags {
         self.has(raw::REDISMODULE_CTX_FLAGS_AOF)
     }
 
+    /// Returns whether the setting `save` makes the server write snapshots.
+    pub fn has_snapshots(self) -> bool {
+        self.has(raw::REDISMODULE_CTX_FLAGS_RDB)
+    }
+
+    /// Returns whether the server has a memory limit, and a policy that evicts keys.
+    pub fn can_evict(self) -> bool {
+        self.has(raw::REDISMODULE_CTX_FLAGS_EVICT)
+    }
+
     pub fn is_cluster(self) -> bool {
         self.has(raw::REDISMODULE_CTX_FLAGS_CLUSTER)
     }
@@ -446,6 +456,12 @@ impl Key<'_> {
     pub fn delete(&self) {
         // SAFETY: the caller has opened the key with `Access::Write`.
         unsafe { server!(RedisModule_DeleteKey)(self.raw.get()) };
+    }
+
+    /// Sets the access frequency of the key, which the LFU policies compare.
+    pub fn set_frequency(&self, frequency: u8) {
+        // SAFETY: the caller has opened the key with `Access::Write`.
+        unsafe { server!(RedisModule_SetLFU)(self.raw.get(), frequency.into()) };
     }
 
     /// Sets the TTL of the key.

@@ -4,9 +4,11 @@
 mod aof;
 pub mod aof_file;
 mod crashes;
+mod eviction;
 mod forced_breaks;
 mod loading;
 mod persistence;
 mod quarantine;
 mod rdb;
 mod tokens;
+mod without_aof;
