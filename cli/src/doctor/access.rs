@@ -60,11 +60,17 @@ pub fn refusal(server: &mut Server, words: &[&str]) -> RedisResult<(String, Stri
     }
 }
 
+/// Returns the slots of this cluster node as CLUSTER NODES lists them, such as `0-99` or `[42->-ID]`.
+pub fn own_slots(server: &mut Server) -> Option<Vec<String>> {
+    let nodes: String = server.call(cmd("CLUSTER").arg("NODES")).ok()?;
+    let own = nodes.lines().find(|line| line.contains(" myself,"))?;
+    Some(own.split(' ').skip(8).map(String::from).collect())
+}
+
 /// Returns a key in the first slot of this cluster master. A master redirects keys of other slots.
 pub fn own_key(server: &mut Server) -> Option<String> {
-    let nodes: String = server.call(cmd("CLUSTER").arg("NODES")).ok()?;
-    let slots = nodes.lines().find(|line| line.contains(" myself,"))?.split(' ').nth(8)?;
-    let slot = Slot::new(slots.split('-').next()?.parse().ok()?)?;
+    let slots = own_slots(server)?;
+    let slot = Slot::new(slots.first()?.split('-').next()?.parse().ok()?)?;
     (0..200_000).map(|number| number.to_string()).find(|key| Slot::for_key(key) == slot)
 }
 

@@ -57,6 +57,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("tls", |facts, _| failover::tls(facts)),
     ("sentinels", group::sentinels),
     ("cluster", |facts, _| group::cluster(facts)),
+    ("open-slots", |facts, _| group::open_slots(facts)),
     ("quarantine", wait::quarantine),
     ("tcp-keepalive", |facts, _| settings::keepalive(facts)),
     ("timeout", |facts, _| settings::timeout(facts)),
