@@ -1,0 +1,59 @@
+"""The rule of docs/FAILOVER.md for when the next server may stop, as typed."""
+
+import re
+
+import pytest
+from servers import ROOT, Server, eventually
+from site_under_test import Site
+from test_helm_values import Release, locking, server_lines
+
+
+class Rollout(Release):
+    """Three servers without an AOF. After each start, the operator waits only by the page's rule."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, "bitnami", [*server_lines("bitnami"), "appendonly no"])
+        self.site = site
+        eventually("the group forms", self.has_settled)
+
+    def launch(self, pod: Server, *more_lines: str) -> None:
+        super().launch(pod, "appendonly no", *more_lines)
+
+    def is_ready(self, pod: Server) -> bool:
+        return True
+
+    def has_settled(self) -> bool:
+        [function] = re.findall(r"^has_recovered\(\).*?^}$", (ROOT / "docs/FAILOVER.md").read_text(), re.M | re.S)
+        ports = " ".join(str(pod.port) for pod in self.pods)
+        function = function.replace("redis-1 redis-2 redis-3", ports).replace(" -h ", " -p ")
+        return self.site.shell(f"{function}\nhas_recovered; echo $?").stdout == "0\n"
+
+
+class RolloutWithoutVolumes(Rollout):
+    def stop(self, pod: Server) -> None:
+        super().stop(pod)
+        (pod.folder / "redislock.complete").unlink()
+        (pod.folder / "dump.rdb").unlink(missing_ok=True)
+
+
+def test_a_rolling_restart_without_volumes_blocks_no_key_and_costs_no_holder(site: Site) -> None:
+    rollout = RolloutWithoutVolumes(site)
+    with locking(rollout):
+        rollout.update()
+
+
+@pytest.mark.parametrize("kind", [Rollout, RolloutWithoutVolumes])
+def test_a_link_that_is_up_is_not_enough(site: Site, kind: type[Rollout]) -> None:
+    rollout = kind(site)
+    master, _, replica = rollout.pods
+    rollout.await_grant("held")
+    eventually("the replica has the lock", lambda: replica.call("EXISTS", "held"))
+    rollout.stop(replica)
+    assert not rollout.has_settled()
+    # A paused master sends no all-clear, so the replica keeps its notes, or stays new.
+    master.call("CLIENT", "PAUSE", 600_000, "WRITE")
+    rollout.launch(replica)
+    eventually("the link is up", lambda: replica.client.info()["master_link_status"] == "up")
+    assert not rollout.has_settled()
+    master.call("CLIENT", "UNPAUSE")
+    eventually("the group recovers", rollout.has_settled)
