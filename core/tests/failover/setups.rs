@@ -2,7 +2,7 @@
 
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
-use crate::failover::model::{Bound, Kind, M, Part, R1, R2, Setup, Step, Strict, search};
+use crate::failover::model::{Bound, Id, Kind, M, Part, R1, R2, Setup, Step, Strict, search};
 
 /// Alice holds the lock, which R2 does not know yet.
 pub const HELD: &[Step] = &[Request(M, Kind::New), Receive(R1), Confirm(0, R1)];
@@ -26,6 +26,12 @@ pub const TWO_GRANTS: &[Step] = &[
 /// R1 and R2 have begun a term without M.
 pub const MOVED_ON: &[Step] =
     &[Promote(R2), Follow(R1, R2), Join(R1), Ask(R2), Receive(R1), Hear(R1), Clear(R2)];
+
+/// Returns an opening in which Alice extends her lease after this server has saved its data. R2 is
+/// still at the offset of the file.
+pub fn extended_after_save(id: Id) -> Vec<Step> {
+    [KNOWN, &[Save(id), Tick, Request(M, Kind::Extend), Receive(R1), Confirm(0, R1)]].concat()
+}
 
 /// Returns bounds for one promotion, one REPLICAOF, one question and one new owner, unless `more`
 /// says otherwise.

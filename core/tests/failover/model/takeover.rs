@@ -65,7 +65,7 @@ impl World {
                 true => Some(SmallHold::of(&note.hold)),
                 false => merge(setup, self.hold(id), note.hold),
             };
-            if new != self.hold(id) {
+            if new != self.hold(id) || setup.has(Part::UnchangedHoldIsSent) {
                 self.apply(setup, id, Some(Change::Hold(new)));
             }
             if setup.has(Part::NotedHoldStays) {

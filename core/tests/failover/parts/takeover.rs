@@ -2,7 +2,7 @@
 
 use crate::failover::model::Bound::*;
 use crate::failover::model::Step::*;
-use crate::failover::model::{Kind, M, Part, R1, R2, Setup};
+use crate::failover::model::{Kind, M, Part, R1, R2, Restart, Setup, Step};
 use crate::failover::page::assert_quoted;
 use crate::failover::setups::*;
 
@@ -45,4 +45,22 @@ fn a_hold_that_a_newer_copy_lacks_ends() {
 #[test]
 fn an_older_hold_that_merged_notes_lack_cools() {
     assert_needed(&[Part::MissingHoldCools], unstamped(overtaken()));
+}
+
+/// The lease in M's old file looks as long as the extended one, but R2 has the short lease.
+#[test]
+fn a_replacement_sends_a_hold_that_it_does_not_change() {
+    let restart = vec![Step::Restart(M, Restart::Clean, true), Tick];
+    let setup = failover(&[extended_after_save(M), restart].concat(), &[]);
+    assert_needed(&[Part::UnchangedHoldIsSent], Setup { has_rdb: true, ..setup });
+}
+
+/// After a crash, M merges the notes of R1, because R2 has continued the stream.
+#[test]
+fn a_merge_sends_a_hold_that_it_does_not_change() {
+    let crash = vec![Step::Restart(M, Restart::Crash, true), Join(R1), Join(R2)];
+    let answers = vec![Ask(M), Receive(R1), Hear(R1), Receive(R2), Hear(R2), Tick];
+    let page = vec![TakeOver(M), Receive(R1), Receive(R2), Hear(R1)];
+    let setup = failover(&[extended_after_save(M), crash, answers, page].concat(), &[]);
+    assert_needed(&[Part::UnchangedHoldIsSent], Setup { has_rdb: true, ..setup });
 }
