@@ -16,6 +16,7 @@ mod members;
 mod merge;
 mod newest;
 mod notes;
+mod old_snapshot;
 mod promise;
 mod promotions;
 mod reasons;

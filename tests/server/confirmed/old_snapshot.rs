@@ -1,0 +1,42 @@
+//! A master restarts from an RDB file that is older than its last changes.
+
+use super::{Trio, confirmed, shut_down};
+use crate::support::{Server, now, until};
+
+const LEASE_MS: i64 = 600_000;
+
+/// A lease does not run down in the file, so the loaded hold outlasts the note of its extension. A
+/// replica that continues the stream has neither of these deadlines.
+fn check_extension_reaches_the_replica(end: fn(&mut Server)) {
+    // A ping would put the replica ahead of the file.
+    let mut trio = Trio::with(&["repl-ping-replica-period 3600"]);
+    let mut master = trio.client(0);
+    confirmed(&mut master, &format!("LOCK.ACQUIRE k alice {LEASE_MS}"));
+    trio.catch_up();
+    trio.cut(2);
+    master.say("SAVE");
+    until("the lease runs down", || master.left_ms("k") < LEASE_MS - 3_000);
+    let ttl_ms = LEASE_MS - 1_000;
+    let asked = now();
+    assert_eq!(confirmed(&mut master, &format!("LOCK.EXTEND k alice {ttl_ms}")), 1);
+
+    end(&mut trio.servers[0]);
+    trio.servers[0].start_again();
+    trio.gather_around(0);
+    trio.settle(0);
+    trio.catch_up();
+    let left_ms = trio.client(2).left_ms("k");
+    let early_ms = ttl_ms - left_ms - asked.elapsed().as_millis() as i64;
+    // Both times are rounded to milliseconds.
+    assert!(early_ms <= 2, "the lease ends {early_ms} ms early on the replica");
+}
+
+#[test]
+fn an_extension_after_the_snapshot_reaches_a_replica_after_a_clean_restart() {
+    check_extension_reaches_the_replica(shut_down);
+}
+
+#[test]
+fn an_extension_after_the_snapshot_reaches_a_replica_after_a_crash() {
+    check_extension_reaches_the_replica(Server::kill);
+}
