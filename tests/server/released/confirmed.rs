@@ -1,6 +1,6 @@
 //! Each version understands the `redislock.complete` that a release has left behind.
 //!
-//! `3/confirmed` and `4/confirmed` have the files of a master and a replica with confirmed grants
+//! `3/confirmed` to `5/confirmed` have the files of a master and a replica with confirmed grants
 //! after a clean shutdown, and the file of a running server, which stays after a crash.
 
 use super::group::DAY_MS;
@@ -89,32 +89,35 @@ fn a_crashed_server_of_release_3_fits_every_group_and_has_the_longest_gap() {
     assert!((DAY_MS - 60_000..=DAY_MS + 2_000).contains(&gap_ms), "{gap_ms}");
 }
 
-#[test]
-fn a_stopped_group_of_release_4_grants_at_once_and_has_all_locks() {
-    let locks = locks_of_stopped_group(Release::FOURTH, &["dump.rdb", COMPLETE]);
-    assert_eq!(locks, Release::FOURTH.read_text("confirmed/locks.txt"));
+for_each_release_since_4! {
+    a_stopped_group_of_a_release_grants_at_once_and_has_all_locks,
+    without_other_files_the_notes_of_a_release_keep_all_holders,
+    each_file_of_a_release_names_its_group_and_keeps_the_setting_on,
+    a_crashed_server_of_a_release_has_a_gap_as_long_as_its_leases,
+}
+
+fn a_stopped_group_of_a_release_grants_at_once_and_has_all_locks(release: Release) {
+    let locks = locks_of_stopped_group(release, &["dump.rdb", COMPLETE]);
+    assert_eq!(locks, release.read_text("confirmed/locks.txt"));
 }
 
 /// These notes have a stamp, so they replace the empty copy, and their holds stay live.
-#[test]
-fn without_other_files_the_notes_of_release_4_keep_all_holders() {
-    let locks = locks_of_stopped_group(Release::FOURTH, &[COMPLETE]);
-    assert_eq!(locks, locks_without_ttls(Release::FOURTH));
+fn without_other_files_the_notes_of_a_release_keep_all_holders(release: Release) {
+    let locks = locks_of_stopped_group(release, &[COMPLETE]);
+    assert_eq!(locks, locks_without_ttls(release));
 }
 
-#[test]
-fn each_file_of_release_4_names_its_group_and_keeps_the_setting_on() {
-    let group = Release::FOURTH.read_text("confirmed/group.txt");
+fn each_file_of_a_release_names_its_group_and_keeps_the_setting_on(release: Release) {
+    let group = release.read_text("confirmed/group.txt");
     for folder in ["confirmed/master", "confirmed/replica", "confirmed/running"] {
-        let server = open(&[], |directory| copy(&Release::FOURTH.path(folder), directory));
+        let server = open(&[], |directory| copy(&release.path(folder), directory));
         assert_eq!(server.client().info("redislock_group"), group.trim(), "{folder}");
     }
 }
 
 /// The gap comes from the file, and not from the maximum ttl of this start.
-#[test]
-fn a_crashed_server_of_release_4_has_a_gap_as_long_as_its_leases() {
-    let running = Release::FOURTH.path("confirmed/running");
+fn a_crashed_server_of_a_release_has_a_gap_as_long_as_its_leases(release: Release) {
+    let running = release.path("confirmed/running");
     let settings = [CONFIRM, "redislock.max-ttl-ms 60000"];
     let gap_ms = gap_left_ms(&open(&settings, |directory| copy(&running, directory)));
     assert!((DAY_MS - 60_000..=2 * DAY_MS).contains(&gap_ms), "{gap_ms}");

@@ -11,12 +11,12 @@ use redis::Value;
 use std::fs;
 use std::path::Path;
 
-/// Writes files like those in the folder `4` to `target/released/files`. After a release, add its
+/// Writes files like those in the folder `5` to `target/released/files`. After a release, add its
 /// files in a folder of their own. For `answers.txt`, first write the requests, and afterwards
-/// remove the lines that differ between servers. This command wrote the folder `4`, on Redis 7.0:
+/// remove the lines that differ between servers. This command wrote the folder `5`, on Redis 7.0:
 ///
 /// ```text
-/// MODULE=target/released/ee867a6/libredis_lock.so cargo test --test server -- --ignored write_the
+/// MODULE=target/released/add90af/libredis_lock.so cargo test --test server -- --ignored write_the
 /// ```
 #[test]
 #[ignore = "writes files for the folder of a new version"]
@@ -35,7 +35,7 @@ fn write_the_files_of_a_new_version() {
     let environment = environment.map(|(name, path)| (name, path.to_str().expect("UTF-8")));
     write_the_files_of_a_server(&to, &environment);
     write_the_files_of_a_group(&to.join("confirmed"), &environment);
-    fs::write(to.join("answers.txt"), replies::record(Release::FOURTH)).expect("a file");
+    fs::write(to.join("answers.txt"), replies::record(Release::FIFTH)).expect("a file");
 }
 
 fn write_the_files_of_a_server(to: &Path, environment: &[(&str, &str)]) {
@@ -127,6 +127,10 @@ fn add_to_the_stream(server: &Server, environment: &[(&str, &str)]) {
     {
         let token = client.number(&format!("LOCK.ACQUIRE changed:{key} alice 86400000 {from}"));
         client.number(&format!("LOCK.CHANGE changed:{key} alice {token} {to}"));
+    }
+    for owner in ["alice", "bob", "carol"] {
+        client
+            .say(&format!("LOCK.ACQUIRE next {owner} 86400000 QUEUE 86400000 NOTIFY {owner}+next"));
     }
     // With confirmed grants, a new replica makes the master send a question and an all-clear.
     client.say(&format!("CONFIG SET {CONFIRM}"));

@@ -1,6 +1,6 @@
 //! What a released version has stored or offered keeps working.
 //!
-//! The folders `1` to `4` contain files that the four releases have written. No test changes
+//! The folders `1` to `5` contain files that the five releases have written. No test changes
 //! them, because they must stay exactly as users have them. Only the tests whose names begin with
 //! `upgrade` run a released module.
 
@@ -23,6 +23,7 @@ macro_rules! for_each_release {
             release_test!(release_2, SECOND, $(#[$attribute])* $name);
             release_test!(release_3, THIRD, $(#[$attribute])* $name);
             release_test!(release_4, FOURTH, $(#[$attribute])* $name);
+            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
         }
     )+};
 }
@@ -33,6 +34,17 @@ macro_rules! for_each_release_with_notes {
         mod $name {
             release_test!(release_3, THIRD, $(#[$attribute])* $name);
             release_test!(release_4, FOURTH, $(#[$attribute])* $name);
+            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
+        }
+    )+};
+}
+
+/// Like `for_each_release`, for version 0.3.0 and later.
+macro_rules! for_each_release_since_4 {
+    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
+        mod $name {
+            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
+            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
         }
     )+};
 }

@@ -5,16 +5,19 @@ use crate::support::{Release, in_repository};
 use std::fs;
 use std::process::Command;
 
-#[test]
-fn each_make_target_of_release_4_exists() {
+for_each_release_since_4! {
+    each_make_target_of_a_release_exists,
+    each_file_that_a_release_installs_with_the_module_is_installed,
+}
+
+fn each_make_target_of_a_release_exists(release: Release) {
     let makefile = fs::read_to_string(in_repository("Makefile")).expect("text");
-    for target in Release::FOURTH.read_text("targets.txt").lines() {
+    for target in release.read_text("targets.txt").lines() {
         assert!(makefile.contains(&format!("\n{target}:")), "make {target} is gone");
     }
 }
 
-#[test]
-fn each_file_that_release_4_installs_with_the_module_is_installed() {
+fn each_file_that_a_release_installs_with_the_module_is_installed(release: Release) {
     let root = tempfile::tempdir().expect("a folder");
     let mut make = Command::new("make");
     make.current_dir(in_repository("")).env_remove("MAKEFLAGS").arg("install-module");
@@ -22,7 +25,7 @@ fn each_file_that_release_4_installs_with_the_module_is_installed() {
     make.arg(format!("DESTDIR={}", root.path().display()));
     let output = make.output().expect("make is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    for path in Release::FOURTH.read_text("installed.txt").lines() {
+    for path in release.read_text("installed.txt").lines() {
         assert!(root.path().join(path).is_file(), "{path} is not installed");
     }
 }
