@@ -45,6 +45,7 @@ def restarts(site: Site, *options: str) -> bool:
         ("loadmodule", "lacks a value"),
         (f"{LINE}\nredislock.quarantine", "lacks a value"),
         (f'loadmodule "{MODULE}', "closing quote"),
+        (f'{LINE}\nuser app on >pass"word', "closing quote"),
         ("user app on (+lock.acquire ~k)", "needs the module"),
         ("loadmodule 'HERE/a b/libredis_lock.so'", "not executable"),
         (f"{LINE}\ninclude HERE/missing", "No such file"),
@@ -100,6 +101,42 @@ def test_the_patterns_of_the_figures_are_text(site: Site, patterns: str) -> None
     assert verdict(site)["level"] == "PASS"
     assert restarts(site)
     site.server.call("CONFIG", "REWRITE")
+    assert verdict(site)["level"] == "PASS"
+    assert restarts(site)
+
+
+@pytest.mark.parametrize(
+    "line",
+    ['redislock.stats-patterns "mail:*", "shop:*"', "syslog-ident 'a'b", 'syslog-ident "a""b"', 'user app on >"a"b'],
+)
+def test_only_valkey_9_starts_with_text_behind_a_closing_quote(site: Site, line: str) -> None:
+    site.use(NO_TITLE)
+    replace(site, LINE, f"{LINE}\n{line}")
+    found = verdict(site)
+    if restarts(site):
+        assert found["level"] == "PASS"
+    else:
+        assert found["level"] == "FAIL"
+        assert "redis.conf:6 has text behind a closing quote" in found["text"]
+
+
+def test_quotes_mean_nothing_in_a_comment_or_an_acl_file(site: Site) -> None:
+    site.use(NO_TITLE)
+    users = site.folder / "users.acl"
+    users.write_text('user ann on >"a"b\nuser ben on >a"b +lock.acquire\n')
+    replace(site, LINE, f'{LINE}\n # "a", "b\naclfile {users}')
+    assert verdict(site)["level"] == "PASS"
+    assert restarts(site)
+    users.write_text('user ben on >a"b +lock.aquire\n')
+    assert verdict(site)["level"] == "FAIL"
+    assert not restarts(site)
+
+
+@pytest.mark.parametrize(("written", "name"), [(r"\a\b\n\r\t", "\a\b\n\r\t"), (r"\x+1", "x+1")], ids=["named", "sign"])
+def test_escapes_in_a_path(site: Site, written: str, name: str) -> None:
+    site.use(NO_TITLE)
+    (site.folder / name).touch()
+    replace(site, LINE, f'{LINE}\ninclude "{site.folder}/{written}"')
     assert verdict(site)["level"] == "PASS"
     assert restarts(site)
 

@@ -1,9 +1,12 @@
 //! Reads a server's configuration file as the server will read it at its next start.
 
+mod syntax;
+
 use super::facts::Facts;
 use super::finding::{Finding, fail, skip};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use syntax::{Mistake, Quotes, bytes, words};
 
 /// Deeper nesting is taken to mean that files include each other in a cycle.
 const MAX_DEPTH: usize = 16;
@@ -81,7 +84,10 @@ impl ConfigFile {
             return Some(Err(elsewhere()));
         }
         let mut config = Self { path: path.clone(), lines: Vec::new(), folder, is_unchanged: true };
-        let read = if path.is_empty() { Ok(()) } else { config.add(facts, Path::new(&path), 0) };
+        if path.is_empty() {
+            return Some(Ok(config));
+        }
+        let read = config.add(facts, Path::new(&path), quotes_of(facts), 0);
         Some(read.map(|()| config))
     }
 
@@ -110,7 +116,13 @@ impl ConfigFile {
         }
     }
 
-    fn add(&mut self, facts: &Facts, file: &Path, depth: usize) -> Result<(), Finding> {
+    fn add(
+        &mut self,
+        facts: &Facts,
+        file: &Path,
+        quotes: Quotes,
+        depth: usize,
+    ) -> Result<(), Finding> {
         if depth > MAX_DEPTH {
             let cause = format!("{} includes itself", file.display());
             return Err(fails(cause, "remove that include line"));
@@ -119,17 +131,15 @@ impl ConfigFile {
         self.check_unchanged(facts, file);
         for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n')) {
             let place = format!("{}:{number}", file.display());
-            let (mut values, is_closed) = words(line);
-            if values.first().is_none_or(|it| it.starts_with('#')) {
+            let mut values = words(line, quotes).map_err(|mistake| explain(mistake, &place))?;
+            if values.is_empty() {
                 continue;
             }
             let name = values.remove(0).to_lowercase();
             let name = name.replace("slave", "replica").replace("primary", "master");
             let is_own = name == "loadmodule" || name.starts_with("redislock.");
-            // An ACL file has no quotes.
-            if !is_closed && name != "user" || is_own && values.is_empty() {
-                let cause = format!("{place} lacks a value or a closing quote");
-                return Err(fails(cause, "complete that line"));
+            if is_own && values.is_empty() {
+                return Err(explain(Mistake::Incomplete, &place));
             } else if values.is_empty() {
                 continue;
             }
@@ -141,8 +151,9 @@ impl ConfigFile {
                         let pattern = self.folder.join(&values[0]);
                         self.check_unchanged(facts, pattern.parent().unwrap_or(&pattern));
                     }
+                    let quotes = if name == "aclfile" { Quotes::AreText } else { quotes };
                     for file in self.included(&values[0])? {
-                        self.add(facts, &file, depth + 1)?;
+                        self.add(facts, &file, quotes, depth + 1)?;
                     }
                 }
                 _ => {}
@@ -175,47 +186,26 @@ impl ConfigFile {
     }
 }
 
+fn quotes_of(facts: &Facts) -> Quotes {
+    let version = facts.text("valkey_version").unwrap_or_default();
+    match version.split('.').next().map(str::parse::<u32>) {
+        Some(Ok(9..)) => Quotes::Anywhere,
+        _ => Quotes::EndWords,
+    }
+}
+
+fn explain(mistake: Mistake, place: &str) -> Finding {
+    match mistake {
+        Mistake::Incomplete => {
+            fails(format!("{place} lacks a value or a closing quote"), "complete that line")
+        }
+        Mistake::TextBehindQuote => fails(
+            format!("{place} has text behind a closing quote"),
+            "separate values only with spaces, or move that text inside the quotes",
+        ),
+    }
+}
+
 fn is_pattern(name: &str) -> bool {
     name.contains(['*', '?', '['])
-}
-
-/// Converts a size such as `1gb`.
-fn bytes(size: &str) -> Option<String> {
-    let digits = size.trim_end_matches(char::is_alphabetic);
-    let unit = &size[digits.len()..];
-    let power = ["", "k", "m", "g"].iter().position(|it| *it == unit.trim_end_matches('b'))?;
-    let base: u64 = if unit.ends_with('b') { 1_024 } else { 1_000 };
-    Some(digits.parse::<u64>().ok()?.checked_mul(base.pow(power as u32))?.to_string())
-}
-
-/// Splits a line by the server's rules for quotes, which are not those of a shell. Also returns whether
-/// all quotes are closed.
-fn words(mut line: &[u8]) -> (Vec<String>, bool) {
-    let mut words = Vec::new();
-    let mut quote = None;
-    while let rest @ [_, ..] = line.trim_ascii_start() {
-        let mut word = Vec::new();
-        line = rest;
-        loop {
-            let hex = line.strip_prefix(b"\\x").and_then(|it| str::from_utf8(it.get(..2)?).ok());
-            let (byte, length) = match (quote, line, hex.map(|it| u8::from_str_radix(it, 16))) {
-                (_, [], _) | (None, [b' ' | b'\t' | b'\r', ..], _) => break,
-                (Some(b'"'), _, Some(Ok(byte))) => (Some(byte), 4),
-                (Some(b'"'), [b'\\', byte, ..], _) | (Some(_), [b'\\', byte @ b'\'', ..], _) => {
-                    (Some(*byte), 2)
-                }
-                (_, [mark @ (b'"' | b'\''), ..], _) if quote.is_none_or(|open| open == *mark) => {
-                    quote = quote.xor(Some(*mark));
-                    (None, 1)
-                }
-                (_, [byte, ..], _) => (Some(*byte), 1),
-            };
-            if let Some(byte) = byte {
-                word.push(byte);
-            }
-            line = &line[length..];
-        }
-        words.push(String::from_utf8_lossy(&word).into_owned());
-    }
-    (words, quote.is_none())
 }
