@@ -78,3 +78,34 @@ fn a_master_asks_nothing_when_one_of_two_replicas_leaves() {
     scene.run_for(3_000);
     assert_eq!(scene.group.questions, []);
 }
+
+/// The module reads answers only while the engine expects them.
+#[test]
+fn a_master_expects_answers_until_a_silent_replica_has_answered() {
+    let expects_answers = |scene: &Scene| scene.engine(FIRST_MASTER).expects_answers();
+    let mut scene = Scene::new();
+    assert!(!expects_answers(&scene));
+    assert!(!scene.engine(AHEAD).expects_answers());
+    scene.switch(AHEAD, false);
+    scene.group.nodes[AHEAD].link = Link::Down;
+    scene.recover();
+    assert!(expects_answers(&scene), "one answer has ended the doubt, but the other is missing");
+    scene.switch(AHEAD, true);
+    scene.run_until(|scene| !expects_answers(scene));
+}
+
+#[test]
+fn a_master_expects_the_answer_of_a_third_replica() {
+    let mut scene = Scene::new();
+    let offset = scene.group.nodes[FIRST_MASTER].offset();
+    scene.group.step(FIRST_MASTER, Event::Report { offset, replicas: &[offset, offset, 0] });
+    assert!(scene.engine(FIRST_MASTER).expects_answers());
+}
+
+#[test]
+fn a_master_expects_answers_after_a_replica_has_left() {
+    let mut scene = Scene::new();
+    scene.group.nodes[AHEAD].link = Link::Down;
+    scene.group.notice_departure(FIRST_MASTER, AHEAD);
+    assert!(scene.engine(FIRST_MASTER).expects_answers());
+}
