@@ -4,7 +4,7 @@
 
 use super::config::{Kind, absolute};
 use super::eventually::{is_under_valgrind, within};
-use super::{Client, Config, Process, Version, eventually, until};
+use super::{Client, Config, Process, Version, eventually, pauses, until};
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -184,7 +184,9 @@ impl Server {
         let mut command = self.config.command(&self.conf_path());
         command.current_dir(self.directory()).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("a file")).stderr(log);
-        self.process = Some(Process::start(&mut command));
+        let process = Process::start(&mut command);
+        pauses::start(&process);
+        self.process = Some(process);
     }
 
     /// Returns `None` while the server starts.
