@@ -1,29 +1,31 @@
-//! A client based on the `redis` crate, with a method for each type of reply.
+//! A client with a method for each type of reply.
+//!
+//! The `redis` crate only parses the replies. Its connections fail if a signal interrupts a read,
+//! and a test program gets SIGCHLD whenever one of its servers stops or ends.
 
+use super::resp::Wire;
 use super::{eventually, until};
-use redis::{Connection, ErrorKind, RedisError, Value};
+use redis::{ErrorKind, RedisError, Value};
 
 /// A connection to a server.
 pub struct Client {
-    connection: Connection,
+    wire: Wire,
 }
 
 impl Client {
     /// Connects, or returns `None` if no server is listening.
     pub fn try_connect(port: u16) -> Option<Self> {
-        let client = redis::Client::open(format!("redis://127.0.0.1:{port}/")).ok()?;
-        let connection = client.get_connection_with_timeout(super::patience()).ok()?;
-        connection.set_read_timeout(Some(super::patience())).ok()?;
-        Some(Self { connection })
+        let mut wire = Wire::with_buffer(port, 1 << 14).ok()?;
+        // Any reply shows that the server has accepted the connection.
+        wire.send_command(&[b"CLIENT", b"ID"]).ok()?;
+        wire.raw_reply().ok()?;
+        Some(Self { wire })
     }
 
     /// Sends a command and returns its reply, which may be an error.
     pub fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, RedisError> {
-        let mut command = redis::Cmd::new();
-        for word in words {
-            command.arg(word.as_ref());
-        }
-        command.query(&mut self.connection)
+        self.wire.send_command(&Vec::from_iter(words.iter().map(AsRef::as_ref)))?;
+        redis::parse_redis_value(&self.wire.raw_reply()?)?.extract_error()
     }
 
     /// Sends a command. Panics if the reply is an error.

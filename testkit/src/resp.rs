@@ -12,19 +12,19 @@ pub struct Wire {
 impl Wire {
     /// Connects to a local server.
     pub fn connect(port: u16) -> Self {
-        Self::with_buffer(port, 1 << 20)
+        Self::with_buffer(port, 1 << 20).expect("the server listens")
     }
 
     /// Connects with a small buffer, for tests with thousands of connections.
     pub fn small(port: u16) -> Self {
-        Self::with_buffer(port, 256)
+        Self::with_buffer(port, 256).expect("the server listens")
     }
 
-    fn with_buffer(port: u16, bytes: usize) -> Self {
-        let wire = Self::without_timeouts(port, bytes).expect("the server listens");
+    pub(crate) fn with_buffer(port: u16, bytes: usize) -> io::Result<Self> {
+        let wire = Self::without_timeouts(port, bytes)?;
         wire.set_read_timeout(super::patience());
-        wire.reader.get_ref().set_write_timeout(Some(super::patience())).expect("a socket");
-        wire
+        wire.reader.get_ref().set_write_timeout(Some(super::patience()))?;
+        Ok(wire)
     }
 
     /// Connects with a buffer of `bytes` bytes. A benchmark has no timeouts, because they cost time.
