@@ -14,9 +14,10 @@ pub fn is_under_valgrind() -> bool {
     std::env::var_os("UNDER_VALGRIND").is_some()
 }
 
-/// Returns how long a test waits for a condition before it fails.
+/// Returns how long a test waits for a condition before it fails. This is less than the usual
+/// lease of a minute, whose expiry would free a lock that the module has failed to free.
 pub fn patience() -> Duration {
-    Duration::from_secs(if is_under_valgrind() { 120 } else { 60 })
+    Duration::from_secs(if is_under_valgrind() { 120 } else { 50 })
 }
 
 pub fn now() -> Instant {
@@ -33,15 +34,24 @@ pub fn until(condition: &str, mut is_met: impl FnMut() -> bool) {
     eventually(condition, || is_met().then_some(()));
 }
 
-/// Checks that `round` does not wait for the cron of a server with `hz 1`. If it did, each round
-/// would end a whole second after the one before. So one quicker round is proof, however slow a busy
-/// machine makes the others.
+/// Repeats `is_in_time` until it has returned true `count` times in a row. A busy machine can delay
+/// any round, and chance can speed up a single one. This is only for checks of speed: a round must
+/// panic at a wrong result.
+pub fn in_a_row(count: usize, condition: &str, mut is_in_time: impl FnMut() -> bool) {
+    let mut streak = 0;
+    until(condition, || {
+        streak = if is_in_time() { streak + 1 } else { 0 };
+        streak == count
+    });
+}
+
+/// Checks that `round` does not wait for a cron that runs once a second, as with `hz 1`. If it did,
+/// each round would end a whole second after the one before.
 pub fn check_without_cron(mut round: impl FnMut()) {
-    round();
-    until("a round ends before the next cron", || {
+    in_a_row(3, "three rounds in a row end before the next cron", || {
         let start = now();
         round();
-        start.elapsed() < Duration::from_millis(900)
+        start.elapsed() < Duration::from_millis(500)
     });
 }
 

@@ -12,7 +12,7 @@ use super::{Process, pass};
 use std::time::Duration;
 
 /// The length of a pause. It is longer than a master waits for a confirmation, but is no stall.
-pub const PAUSE: Duration = Duration::from_millis(1_500);
+const PAUSE: Duration = Duration::from_millis(1_500);
 
 const VARIABLE: &str = "REDISLOCK_TEST_PAUSE_EVERY_MS";
 

@@ -4,7 +4,7 @@ use crate::support::resp::Wire;
 use crate::support::{
     Client, Server, Waiter, check, check_without_cron, eventually, now, pass, until,
 };
-use redis::Value;
+
 use std::fs;
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ fn a_lease_that_a_pipelined_command_shortens_expires_on_time() {
     let server = Server::with(&["hz 1"]);
     let mut client = server.client();
     check_without_cron(|| {
-        client.acquired("k", "alice", 60_000);
-        let mut next = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 60000 BLOCK 0");
+        client.acquired("k", "alice", 600_000);
+        let mut next = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 600000 BLOCK 0");
         let mut alice = Waiter::joins(&server, &mut client, "BLPOP list 0");
         alice.say("LOCK.EXTEND k alice 5 EXACT");
         client.say("PING");
@@ -85,10 +85,11 @@ fn a_key_does_not_disappear_during_a_busy_script() {
 fn an_extended_lease_outlives_its_first_deadline() {
     let server = Server::start();
     let mut client = server.client();
-    let start = now();
-    let script = "redis.call('LOCK.ACQUIRE', KEYS[1], 'alice', 1000)
-        return redis.call('LOCK.EXTEND', KEYS[1], 'alice', 1500)";
-    assert_eq!(client.call(&["EVAL", script, "1", "k"]), Value::Int(1));
+    let start = eventually("the extension comes before the first deadline", || {
+        client.acquired("k", "alice", 1_000);
+        let asked = now();
+        (client.number("LOCK.EXTEND k alice 1500") == 1).then_some(asked)
+    });
     eventually("the lease expires", || client.fence("k").is_none().then_some(()));
     assert!(start.elapsed() >= Duration::from_millis(1_500));
 }

@@ -54,7 +54,7 @@ fn check_at_once(acquire: &str, free: &str) {
     check_without_cron(|| {
         at.forget_tokens();
         at.check(acquire);
-        at.check("bob: LOCK.ACQUIRE k bob 60000 BLOCK 0 -> waits");
+        at.check("bob: LOCK.ACQUIRE k bob 600000 BLOCK 0 -> waits");
         at.check(free);
         at.check("bob: -> t2");
         at.check("bob: LOCK.RELEASE k bob -> 1");
@@ -64,7 +64,7 @@ fn check_at_once(acquire: &str, free: &str) {
 
 #[test]
 fn a_session_that_quits_hands_its_lock_over_at_once() {
-    let acquire = "alice: LOCK.ACQUIRE k alice 60000 SESSION -> t1";
+    let acquire = "alice: LOCK.ACQUIRE k alice 600000 SESSION -> t1";
     check_at_once(acquire, "alice: QUIT -> OK \n alice: CLOSE");
 }
 
@@ -73,7 +73,7 @@ fn a_session_that_quits_hands_its_lock_over_at_once() {
 #[test]
 fn a_del_behind_a_blocked_command_hands_the_lock_over_at_once() {
     let acquire = "
-        LOCK.ACQUIRE k alice 60000  -> t1
+        LOCK.ACQUIRE k alice 600000 -> t1
         alice: BLPOP list 0         -> waits
         alice: DEL k                -> waits
     ";
