@@ -65,8 +65,8 @@ fn a_change_that_the_new_master_has_missed_returns_with_the_newer_copy() {
         let mut master = trio.fail_over();
         assert_eq!(master.fence("k"), Some(new));
         assert_eq!(confirmed(&mut master, &change), new);
-        let reader = master.number_or_nil("LOCK.ACQUIRE k bob 1000 SHARED");
-        assert_eq!(reader.is_some(), to == "SHARED");
+        let reader = master.insist("LOCK.ACQUIRE k bob 1000 SHARED");
+        assert_eq!(reader != redis::Value::Nil, to == "SHARED");
     }
 }
 

@@ -1,14 +1,14 @@
 //! Rules 4 and 7: a master grants nothing until it has heard from two servers without a gap.
 
 use super::reasons::{CRASH, NEW_SERVER, SILENCE, assert_long_doubt, assert_names};
-use super::{SETTINGS, Trio, end_doubt, granted, number, reaches, switch, with_missed_grant};
+use super::{SETTINGS, Trio, confirmed, granted, number, reaches, switch, with_missed_grant};
 use crate::support::{Server, Waiter, eventually};
 
 /// Returns three servers. Server 2 has been promoted. Server 1 has crashed, and now follows
 /// server 2. `alice` holds the lock `k`.
 fn after_two_crashes() -> Trio {
     let mut trio = Trio::start();
-    trio.client(0).acquired("k", "alice", 600_000);
+    confirmed(&mut trio.client(0), "LOCK.ACQUIRE k alice 600000");
     trio.catch_up();
     trio.servers[0].kill();
     trio.servers[1].crash();
@@ -43,10 +43,12 @@ fn only_a_switch_that_succeeds_ends_a_doubt_and_waiters_keep_their_places() {
     let mut carol = Waiter::joins(&trio.servers[2], &mut master, &line("carol"));
     master.error_of("CONFIG SET redislock.confirm-grants no maxmemory much");
     assert_long_doubt(&trio.servers[2], &trio.servers[1], CRASH);
-    end_doubt(&mut master);
+    switch(&mut master, "no");
     let token = bob.token();
     master.release("free", "bob");
     assert!(carol.token() > token);
+    switch(&mut master, "yes");
+    granted(&mut master, "probe", "prober");
 }
 
 #[test]

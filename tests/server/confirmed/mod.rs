@@ -27,7 +27,7 @@ mod threads;
 mod untested;
 
 use crate::support::server::free_port;
-use crate::support::{Client, Config, Group, Server, Stream, catch_up, eventually, until};
+use crate::support::{Client, Config, Group, Server, Stream, Waiter, catch_up, eventually, until};
 use std::ops::{Deref, DerefMut};
 
 /// With these settings, a doubt that lasts for the longest lease makes a test time out.
@@ -172,6 +172,24 @@ fn confirmed(client: &mut Client, line: &str) -> i64 {
     })
 }
 
+/// Sends a request to server 0 on a new connection, and waits until its reply has been withheld.
+/// [`Waiter::joins`] could miss that wait, which lasts only a second.
+fn withheld_request(trio: &Trio, line: &str) -> Waiter {
+    let mut master = trio.client(0);
+    let before = number(&mut master, "redislock_withheld_replies");
+    let waiter = Waiter::asks(&trio.servers[0], line);
+    until("the reply is withheld", || number(&mut master, "redislock_withheld_replies") > before);
+    waiter
+}
+
+/// Reads the reply to a grant. Returns the token, or `None` if the confirmation was late.
+fn token_in_time(waiter: &mut Waiter) -> Option<i64> {
+    let reply = waiter.reply();
+    let token = reply.strip_prefix(':').and_then(|token| token.parse().ok());
+    assert!(token.is_some() || reply.starts_with("-NOREPLICAS "), "{reply}");
+    token
+}
+
 /// Checks that `alice` still holds `key` with this token, and that nobody else gets it.
 fn assert_kept(master: &mut Client, key: &str, token: i64) {
     assert_eq!(confirmed(master, &format!("LOCK.EXTEND {key} alice 600000 TOKEN {token}")), 1);
@@ -212,7 +230,7 @@ fn with_lonely_master() -> (Trio, i64) {
 fn with_missed(before: &str, after: impl FnOnce(&mut Client)) -> Trio {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    master.say(before);
+    master.insist(before);
     trio.catch_up();
     trio.cut(2);
     after(&mut master);

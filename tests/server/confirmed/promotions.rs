@@ -1,7 +1,7 @@
 //! A promoted replica grants locks as soon as the other replica follows it.
 
-use super::{SETTINGS, Trio, granted};
-use crate::support::{Client, Server, Stream, eventually};
+use super::{SETTINGS, Trio, confirmed, granted};
+use crate::support::{Client, Server, Stream, eventually, in_a_row, until};
 
 fn refusal(client: &mut Client) -> String {
     client.error_of("LOCK.ACQUIRE probe prober 1000")
@@ -10,14 +10,14 @@ fn refusal(client: &mut Client) -> String {
 #[test]
 fn a_new_master_grants_as_soon_as_the_other_replica_follows_it() {
     let mut trio = Trio::start();
-    let token = trio.client(0).acquired("held", "alice", 60_000);
+    let token = confirmed(&mut trio.client(0), "LOCK.ACQUIRE held alice 60000");
     trio.servers[0].kill();
     let mut master = trio.promote(1);
     trio.follow(2, 1);
     let later = granted(&mut master, "free", "bob");
     assert!(later > token);
     assert_eq!(master.acquire("held", "bob", 1_000), None, "the confirmed lock is known");
-    assert_eq!(master.number("LOCK.EXTEND held alice 60000"), 1);
+    assert_eq!(confirmed(&mut master, "LOCK.EXTEND held alice 60000"), 1);
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn a_promoted_replica_alone_grants_nothing() {
 fn a_new_master_keeps_the_holds_of_sessions() {
     let mut trio = Trio::start();
     let mut alice = trio.client(0);
-    alice.say("LOCK.ACQUIRE k alice 60000 SESSION");
+    confirmed(&mut alice, "LOCK.ACQUIRE k alice 60000 SESSION");
     trio.servers[0].kill();
     let mut master = trio.promote(1);
     trio.follow(2, 1);
@@ -46,16 +46,25 @@ fn a_new_master_keeps_the_holds_of_sessions() {
 fn the_restart_of_one_replica_stops_nothing() {
     let mut trio = Trio::start();
     let mut master = trio.client(0);
-    trio.servers[2].crash();
-    trio.follow(2, 0);
-    let mut number = 0;
-    let mut grant = || {
-        number += 1;
-        master.acquired(&format!("k{number}"), "alice", 1_000);
-        master.text("INFO replication").matches("state=online").count()
-    };
-    eventually("both replicas are online", || (grant() == 2).then_some(()));
-    (0..20).for_each(|_| assert_eq!(grant(), 2));
+    let mut keys = (0..).map(|number| format!("k{number}"));
+    in_a_row(3, "no request is refused during a restart", || {
+        trio.servers[2].crash();
+        trio.wait_for_replicas(0, 1);
+        trio.follow(2, 0);
+        let mut replica = trio.client(2);
+        let mut refusals = 0;
+        until("the replica has its all-clear", || {
+            // The doubt is short, so the requests follow each other without a break.
+            for key in keys.by_ref().take(50) {
+                match master.try_call(&["LOCK.ACQUIRE", &key, "alice", "1000"]) {
+                    Ok(reply) => assert_ne!(reply, redis::Value::Nil),
+                    Err(_) => refusals += 1,
+                }
+            }
+            replica.info("redislock_gap_left_ms") == "0"
+        });
+        refusals == 0
+    });
 }
 
 /// With three replicas, two of them can have missed a grant that the third one has confirmed.

@@ -1,6 +1,6 @@
 //! What a refusal says is true, and each request gets its reply.
 
-use super::{Trio, end_doubt, granted, number};
+use super::{Trio, confirmed, end_doubt, granted, number, withheld_request};
 use crate::support::{Client, Server, Transcript, Version, Waiter, cluster, eventually, until};
 
 /// Returns a master that withholds replies but has no replica, and on which `alice` holds `k`.
@@ -28,7 +28,7 @@ fn after_a_refused_exact_the_shorter_lease_counts() {
 fn after_a_refused_raise_the_same_request_tells_the_token() {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    let raised = master.acquired("k", "alice", 60_000) + 8_000;
+    let raised = confirmed(&mut master, "LOCK.ACQUIRE k alice 60000") + 8_000;
     trio.signal(&[1, 2], "STOP");
     for (command, token) in [("EXTEND", raised), ("ACQUIRE", raised + 8_000)] {
         let error = master.error_of(&format!("LOCK.{command} k alice 60000 RAISE {token}"));
@@ -49,16 +49,16 @@ fn a_refused_pick_up_leaves_no_more_than_the_waiter_had() {
     let mut at = alone();
     at.check(
         "
-        LOCK.ACQUIRE k bob 60000 QUEUE 20000        -> nil
+        LOCK.ACQUIRE k bob 600000 QUEUE 20000       -> nil
         LOCK.RELEASE k alice                        -> UNBLOCKED ...
-        LOCK.ACQUIRE k bob 60000 QUEUE 20000        -> NOREPLICAS ...
+        LOCK.ACQUIRE k bob 600000 QUEUE 20000       -> NOREPLICAS ...
         ",
     );
     eventually("the lease is short again", || (at.client.left_ms("k") <= 20_000).then_some(()));
     at.check(
         "
         CONFIG SET redislock.confirm-grants no      -> OK
-        LOCK.ACQUIRE k bob 60000 QUEUE 20000        -> t2
+        LOCK.ACQUIRE k bob 600000 QUEUE 20000       -> t2
         ",
     );
     assert!(at.client.left_ms("k") > 20_000);
@@ -69,9 +69,9 @@ fn a_refused_pick_up_leaves_no_more_than_the_waiter_had() {
 fn an_extend_after_a_refused_one_gets_its_reply() {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    master.acquired("k", "alice", 60_000);
+    confirmed(&mut master, "LOCK.ACQUIRE k alice 60000");
     trio.signal(&[1, 2], "STOP");
-    let mut alice = Waiter::joins(&trio.servers[0], &mut master, "LOCK.EXTEND k alice 60000");
+    let mut alice = withheld_request(&trio, "LOCK.EXTEND k alice 60000");
     master.say("CLIENT PAUSE 60000 WRITE");
     assert!(alice.reply().starts_with("-NOREPLICAS "));
     alice.waits(&mut master, "LOCK.EXTEND k alice 60000");

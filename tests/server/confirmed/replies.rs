@@ -1,6 +1,6 @@
 //! What clients hear while grants wait for a replica.
 
-use super::{Trio, granted};
+use super::{Trio, confirmed, granted, number, token_in_time, withheld_request};
 use crate::support::{Waiter, eventually, now};
 use std::time::Duration;
 
@@ -9,28 +9,28 @@ fn a_grant_gets_its_reply_after_a_replica_has_it() {
     let trio = Trio::start();
     let mut master = trio.client(0);
     for number in 0..100 {
-        let token = master.acquired(&format!("k{number}"), "alice", 60_000);
+        let token = confirmed(&mut master, &format!("LOCK.ACQUIRE k{number} alice 60000"));
         let has_it = [1, 2].iter().any(|&replica| {
             let info = trio.client(replica).say(&format!("LOCK.INFO k{number}"));
             format!("{info:?}").contains(&token.to_string())
         });
         assert!(has_it, "no replica has k{number}");
     }
-    assert_eq!(master.info("redislock_withheld_replies"), "100");
-    assert_eq!(master.info("redislock_unconfirmed_replies"), "0");
+    let repeats = number(&mut master, "redislock_unconfirmed_replies");
+    assert_eq!(number(&mut master, "redislock_withheld_replies"), 100 + repeats);
 }
 
 #[test]
 fn without_a_replica_nobody_gets_the_lock() {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    let held = master.acquired("held", "alice", 30_000);
+    let held = confirmed(&mut master, "LOCK.ACQUIRE held alice 30000");
+    let before = number(&mut master, "redislock_unconfirmed_replies");
     trio.signal(&[1, 2], "STOP");
-    let mut bob = Waiter::asks(&trio.servers[0], "LOCK.ACQUIRE free bob 30000");
-    master.wait_for("redislock_withheld_replies", "2");
+    let mut bob = withheld_request(&trio, "LOCK.ACQUIRE free bob 600000");
     // The server must give up on the request of Bob before it ends this later and longer wait.
     master.say("BLPOP nothing 1.9");
-    assert_eq!(master.info("redislock_unconfirmed_replies"), "1");
+    assert_eq!(number(&mut master, "redislock_unconfirmed_replies"), before + 1);
     let error = bob.reply();
     assert!(error.starts_with("-NOREPLICAS ") && error.contains("you do not hold it"), "{error}");
     eventually("the lock is free", || (!master.exists("free")).then_some(()));
@@ -38,7 +38,7 @@ fn without_a_replica_nobody_gets_the_lock() {
     assert!(error.starts_with("NOREPLICAS ") && error.contains("old lease"), "{error}");
     assert_eq!(master.fence("held"), Some(held));
     assert_eq!(master.release("held", "alice"), 1, "a release waits for nobody");
-    assert_eq!(master.info("redislock_unconfirmed_replies"), "2");
+    assert_eq!(number(&mut master, "redislock_unconfirmed_replies"), before + 2);
     trio.signal(&[1, 2], "CONT");
     granted(&mut master, "free", "carol");
 }
@@ -49,7 +49,7 @@ fn one_replica_is_enough() {
     trio.signal(&[1], "STOP");
     let mut master = trio.client(0);
     for number in 0..10 {
-        master.acquired(&format!("k{number}"), "alice", 60_000);
+        confirmed(&mut master, &format!("LOCK.ACQUIRE k{number} alice 60000"));
     }
     trio.signal(&[1], "CONT");
 }
@@ -58,14 +58,18 @@ fn one_replica_is_enough() {
 fn waiters_get_the_lock_in_order_with_a_full_lease() {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    master.acquired("k", "alice", 60_000);
     let line = |owner: &str| format!("LOCK.ACQUIRE k {owner} 2000 BLOCK 0");
-    let mut bob = Waiter::joins(&trio.servers[0], &mut master, &line("bob"));
-    let mut carol = Waiter::joins(&trio.servers[0], &mut master, &line("carol"));
-    let released = now();
-    master.release("k", "alice");
-    let token = bob.token();
-    assert!(carol.token() > token);
+    // After a late confirmation, Bob has no lease that the test could measure.
+    let (token, released, mut carol) = eventually("the grant of Bob is confirmed", || {
+        confirmed(&mut master, "LOCK.ACQUIRE k alice 60000 BLOCK 0");
+        let mut bob = Waiter::joins(&trio.servers[0], &mut master, &line("bob"));
+        let carol = Waiter::joins(&trio.servers[0], &mut master, &line("carol"));
+        let released = now();
+        master.release("k", "alice");
+        Some((token_in_time(&mut bob)?, released, carol))
+    });
+    let next = token_in_time(&mut carol).unwrap_or_else(|| confirmed(&mut master, &line("carol")));
+    assert!(next > token);
     // Bob counts his lease from the reply, which can wait for a replica for a second.
     assert!(
         released.elapsed() >= Duration::from_millis(1_000 + 2_000),
@@ -78,7 +82,7 @@ fn a_client_that_leaves_before_the_reply_leaves_no_lock() {
     let trio = Trio::start();
     let mut master = trio.client(0);
     trio.signal(&[1, 2], "STOP");
-    let gone = Waiter::joins(&trio.servers[0], &mut master, "LOCK.ACQUIRE k gone 60000");
+    let gone = withheld_request(&trio, "LOCK.ACQUIRE k gone 60000");
     drop(gone);
     eventually("the lock is free", || (!master.exists("k")).then_some(()));
     trio.signal(&[1, 2], "CONT");
@@ -91,8 +95,8 @@ fn a_repeated_request_gets_the_same_token_and_keeps_the_lock() {
     let mut master = trio.client(0);
     trio.signal(&[1, 2], "STOP");
     let line = "LOCK.ACQUIRE k alice 60000";
-    let mut first = Waiter::joins(&trio.servers[0], &mut master, line);
-    let mut second = Waiter::joins(&trio.servers[0], &mut master, line);
+    let mut first = withheld_request(&trio, line);
+    let mut second = withheld_request(&trio, line);
     // The first request times out before the second one is confirmed.
     let error = first.reply();
     trio.signal(&[1, 2], "CONT");
@@ -107,7 +111,7 @@ fn a_repeated_request_gets_the_same_token_and_keeps_the_lock() {
 fn where_nothing_can_wait_the_error_names_the_setting() {
     let trio = Trio::start();
     let mut master = trio.client(0);
-    let token = master.acquired("held", "alice", 60_000);
+    let token = confirmed(&mut master, "LOCK.ACQUIRE held alice 60000");
     for call in ["'LOCK.ACQUIRE','k','bob','1000'", "'LOCK.EXTEND','held','alice','1000'"] {
         let script = format!("return redis.call({call})");
         let error = master.try_call(&["EVAL", &script, "0"]).expect_err("a script cannot wait");

@@ -3,7 +3,7 @@
 use super::group::{CLUSTER, Node, join, meet};
 use super::reasons::{OTHER_GROUP, assert_long_doubt};
 use super::{assert_kept, shut_down};
-use crate::support::cluster::{give, is_ready, migrate, open, state_of_move};
+use crate::support::cluster::{give, is_ready, open, state_of_move};
 use crate::support::{Server, Stream, catch_up, eventually};
 
 /// A lock in the slot of the channel's keys.
@@ -54,10 +54,16 @@ impl Shards {
         });
     }
 
+    /// Repeats MIGRATE, because the target refuses a lock while the report of its replica is late.
+    fn migrate_lock(&mut self) {
+        let port = self.target.server.port();
+        self.source[0].admin.insist(&format!("MIGRATE 127.0.0.1 {port} {KEY} 0 60000"));
+    }
+
     /// Migrates the lock, but leaves the migration of its slot open.
     fn import_lock(&mut self) {
         open(self.slot, &mut self.source[0].admin, &mut self.target.admin);
-        migrate(KEY, &mut self.source[0].admin, &self.target.server);
+        self.migrate_lock();
         catch_up(&mut self.target.admin, &mut self.replica.admin);
     }
 
@@ -88,7 +94,7 @@ fn a_master_takes_over_a_lock_only_while_a_replica_reports() {
 
     it.replica.server.signal("CONT");
     it.target.is_ready();
-    migrate(KEY, &mut it.source[0].admin, &it.target.server);
+    it.migrate_lock();
     give(it.slot, &mut it.source[0].admin, &mut it.target.admin);
     it.assert_arrived();
     // Another master has the slot of the channel's keys now.

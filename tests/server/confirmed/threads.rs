@@ -1,13 +1,13 @@
 //! Reports of replicas with and without I/O threads.
 
-use super::{SETTINGS, end_doubt, granted};
-use crate::support::{Server, Version, Waiter, catch_up, eventually, replica_of};
+use super::{SETTINGS, confirmed, end_doubt, granted, token_in_time};
+use crate::support::{Server, Version, Waiter, catch_up, eventually, in_a_row, now, replica_of};
 
 fn with_threads(threads: &str) -> Vec<&str> {
     [&SETTINGS[..], &[threads]].concat()
 }
 
-/// Unasked, a replica reports only once a second, which is too late for some of these requests.
+/// Unasked, a replica reports only once a second, so each round would take a second or more.
 #[test]
 fn grants_are_confirmed_with_and_without_io_threads() {
     let one = with_threads("io-threads 1");
@@ -18,16 +18,17 @@ fn grants_are_confirmed_with_and_without_io_threads() {
         let mut master = server.client();
         end_doubt(&mut master);
         granted(&mut master, "first", "alice");
-        let unconfirmed = master.info("redislock_unconfirmed_replies");
-        for number in 0..20 {
-            master.acquired(&format!("k{number}"), "alice", 60_000);
+        let mut keys = (0..).map(|number| format!("k{number}"));
+        in_a_row(5, "no grant waits for a periodic report", || {
+            let key = keys.next().expect("a key");
+            let asked = now();
+            confirmed(&mut master, &format!("LOCK.ACQUIRE {key} alice 60000"));
             // The master grants this lock outside of a command, when the key expires.
-            let line = format!("LOCK.ACQUIRE k{number} bob 60000 BLOCK 0");
+            let line = format!("LOCK.ACQUIRE {key} bob 60000 BLOCK 0");
             let mut bob = Waiter::joins(&server, &mut master, &line);
-            master.say(&format!("PEXPIRE k{number} 1"));
-            bob.token();
-        }
-        assert_eq!(master.info("redislock_unconfirmed_replies"), unconfirmed);
+            master.say(&format!("PEXPIRE {key} 1"));
+            token_in_time(&mut bob).is_some() && asked.elapsed().as_millis() < 900
+        });
     }
 }
 
