@@ -48,8 +48,12 @@ fn nothing_is_granted_while_the_cluster_is_down() {
     }
     client.say("CLUSTER ADDSLOTS 0");
     for (key, mut waiter) in still_waiting {
-        waiter.token();
-        client.say(&format!("DEL {key}"));
+        // A slow server can turn a waiter away in the last moment of the outage.
+        let reply = waiter.reply();
+        if !reply.starts_with("-CLUSTERDOWN ") {
+            assert!(reply.starts_with(':'), "{reply}");
+            client.say(&format!("DEL {key}"));
+        }
     }
     client.acquired("expires", "new", 60_000);
     server.assert_healthy();

@@ -1,7 +1,7 @@
 //! A server restores its locks from RDB and AOF files, with their holders, tokens and leases.
 
 use super::persistence::with_each;
-use crate::support::{Waiter, eventually, now, pass};
+use crate::support::{Waiter, eventually, now, pass, until};
 use redis::Value;
 use std::time::Duration;
 
@@ -120,10 +120,10 @@ fn after_a_restart_a_lease_continues_with_the_time_it_had_left() {
         let mut client = server.client();
         let granted = now();
         client.acquired("k", "alice", 700);
-        client.say("MULTI");
-        client.say("LOCK.ACQUIRE extended alice 700");
-        client.say("LOCK.EXTEND extended alice 60000");
-        client.say("EXEC");
+        until("the extension comes before the first deadline", || {
+            client.acquired("extended", "alice", 700);
+            client.number("LOCK.EXTEND extended alice 60000") == 1
+        });
         (persistence.save)(&mut client);
         let left = ttl.saturating_sub(granted.elapsed());
         server.kill();

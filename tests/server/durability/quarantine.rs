@@ -111,18 +111,18 @@ fn a_wait_for_a_free_lock_that_ends_in_quarantine_says_so() {
 }
 
 /// With `hz 1`, the server's cron runs one second and two seconds after the start, and the
-/// quarantine ends between them. One grant before the second cron is proof, however late a busy
-/// machine makes the others.
+/// quarantine ends between them. A busy machine may not run the server on time, so PING gives its
+/// event loop one turn.
 #[test]
 fn waiters_do_not_wait_for_the_cron_when_the_quarantine_ends() {
-    eventually("a waiter gets the lock before the cron runs", || {
-        let server = Server::with(&[ON, "redislock.max-ttl-ms 1500", "hz 1"]);
-        let asked = now();
-        let left = quarantine_left(&mut server.client());
-        Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 0").token();
-        let late = asked.elapsed().saturating_sub(Duration::from_millis(left));
-        (left > 0 && late < Duration::from_millis(250)).then_some(())
-    });
+    let server = Server::with(&[ON, "redislock.max-ttl-ms 1500", "hz 1"]);
+    let mut client = server.client();
+    let mut alice = Waiter::asks(&server, "LOCK.ACQUIRE k alice 1000 BLOCK 0");
+    client.wait_for("redislock_quarantine_cause", "none");
+    pass(Duration::from_millis(20));
+    client.say("PING");
+    assert_eq!(client.info("redislock_waiters"), "0", "the wait outlasts the quarantine");
+    alice.token();
 }
 
 #[test]
@@ -260,23 +260,23 @@ fn after_a_stall_a_server_grants_nothing_for_two_seconds() {
 fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
     let master = Server::start();
     let mut on_master = master.client();
-    let replica = replica_of(&master, &[ON, MAX_TTL, "min-replicas-max-lag 3"]);
-    on_master.acquired("long", "alice", 60_000);
-    on_master.acquired("short", "alice", 4_000);
-    on_master.say("LOCK.ACQUIRE session alice 60000 SESSION");
+    let replica = replica_of(&master, &[ON, MAX_TTL, "min-replicas-max-lag 60"]);
+    on_master.acquired("long", "alice", 600_000);
+    on_master.acquired("short", "alice", 61_000);
+    on_master.say("LOCK.ACQUIRE session alice 600000 SESSION");
     let mut on_replica = replica.client();
     crate::support::catch_up(&mut on_master, &mut on_replica);
     let promoted = now();
     on_replica.say("REPLICAOF NO ONE");
 
-    // The old master may grant locks for another 5 s: `min-replicas-max-lag` plus two seconds.
+    // The old master may grant locks for another 62 s: `min-replicas-max-lag` plus two seconds.
     let left = quarantine_left(&mut on_replica);
     let passed = promoted.elapsed().as_millis() as u64 + 1;
-    let full = MAX_TTL_MS + 5_000;
+    let full = MAX_TTL_MS + 62_000;
     assert!((full - passed..=full).contains(&left), "{left}");
-    assert_eq!(on_replica.number("LOCK.EXTEND long alice 60000"), 1);
-    let error = on_replica.error_of("LOCK.EXTEND short alice 60000");
+    assert_eq!(on_replica.number("LOCK.EXTEND long alice 600000"), 1);
+    let error = on_replica.error_of("LOCK.EXTEND short alice 600000");
     assert!(error.starts_with("QUARANTINE "), "{error}");
     eventually("the session ends", || (!on_replica.exists("session")).then_some(()));
-    assert_eq!(on_replica.number("LOCK.EXTEND session alice 60000"), 0);
+    assert_eq!(on_replica.number("LOCK.EXTEND session alice 600000"), 0);
 }

@@ -12,16 +12,19 @@ fn a_snapshot_is_consistent_while_locks_change() {
     for number in 0..30 {
         client.acquired(&format!("k{number}"), "a", 600_000);
     }
-    let moment = client.text("DEBUG DIGEST");
-    client.say("BGSAVE");
-    for number in 0..30 {
-        client.release(&format!("k{number}"), "a");
-        client.acquired(&format!("k{number}"), "b", 600_000);
-    }
-    assert_eq!(client.info("rdb_bgsave_in_progress"), "1", "the file was written too early");
-    eventually("the file is written", || {
-        (client.info("rdb_bgsave_in_progress") == "0").then_some(())
+    // The child process keeps writing while a busy machine delays the server.
+    let moment = eventually("all locks change before the file is complete", || {
+        let moment = client.text("DEBUG DIGEST");
+        client.say("BGSAVE");
+        for number in 0..30 {
+            client.release(&format!("k{number}"), "a");
+            client.acquired(&format!("k{number}"), "a", 600_000);
+        }
+        let is_writing = client.info("rdb_bgsave_in_progress") == "1";
+        client.wait_for("rdb_bgsave_in_progress", "0");
+        is_writing.then_some(moment)
     });
+    assert_ne!(client.text("DEBUG DIGEST"), moment, "the locks have new tokens");
     server.crash();
     assert_eq!(server.client().text("DEBUG DIGEST"), moment);
 }

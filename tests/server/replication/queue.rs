@@ -138,7 +138,7 @@ fn an_rdb_file_contains_the_queue_even_without_tokens() {
 fn damaged_positions_are_refused_and_logged() {
     let mut server = Server::with(&["appendonly yes"]);
     server.kill();
-    let good = b"\x00\x01\x01k\x03bob\x01\x64\x00\x01\x00\xe0\xd4\x03\x01\x00";
+    let good = b"\x00\x01\x01k\x03bob\x01\xe0\xd4\x03\x00\x01\x00\xe0\xd4\x03\x01\x00";
     let damaged: [&[&[u8]]; 4] = [
         &[b"LOCK._QUEUE", b"k", b""],
         &[b"LOCK._QUEUE", b"k", &good[..good.len() - 1]],

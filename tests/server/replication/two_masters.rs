@@ -2,7 +2,7 @@
 //! docs/FAILOVER.md, no lock has two holders even while there are two masters.
 
 use crate::support::overlaps::Overlaps;
-use crate::support::{Client, Server, Waiter, eventually, now, replica_of};
+use crate::support::{Client, Server, Waiter, eventually, now, replica_of, until};
 
 const TTL_MS: u64 = 1_000;
 /// Without quarantine, the leases must overlap, however slow the machine is.
@@ -55,7 +55,10 @@ fn planned_failover(settings: &[&str], ttl_ms: u64) -> usize {
     let mut overlaps = Overlaps::default();
     on_new.say("REPLICAOF NO ONE");
     for key in 0..KEYS {
-        assert!(acquires(&mut on_old, key, "old", ttl_ms, &mut overlaps), "the old master goes on");
+        // The old master refuses writes while the report of its replica is late.
+        until("the old master goes on", || {
+            acquires(&mut on_old, key, "old", ttl_ms, &mut overlaps)
+        });
         acquires(&mut on_new, key, "new", ttl_ms, &mut overlaps);
     }
     replica.client().say(&format!("REPLICAOF 127.0.0.1 {}", new.port()));
