@@ -5,12 +5,12 @@
 //! | `parts/`   | for each part of the protocol, a search that breaks a promise without it |
 //! | `page`     | compares some of these sequences with `docs/PROTOCOL.md` |
 //! | `searches` | searches with all parts, which find nothing |
-//! | `wide`     | three of these searches with a free choice of the first promotion |
+//! | `wide`     | some of these searches with shorter openings |
 //! | `setups`   | the openings and assertions that these searches share |
 //! | `model/`   | the three servers of these searches, which decide with `Recovery` and `Merge` |
 //! | `walks/`   | long random sequences on three whole engines, and chosen ones in `scenes/` |
 //! | `formats`  | damaged, oversized and frozen messages, answers and files |
-//! | `size`     | the longest step of a master that takes over many notes |
+//! | `size`     | the largest step of a master that takes over many notes |
 //! | `single`   | the single engine that `formats` and `size` use |
 //!
 //! ```sh

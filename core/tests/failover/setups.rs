@@ -33,6 +33,12 @@ pub fn extended_after_save(id: Id) -> Vec<Step> {
     [KNOWN, &[Save(id), Tick, Request(M, Kind::Extend), Receive(R1), Confirm(0, R1)]].concat()
 }
 
+/// Like `extended_after_save`, but Alice releases the lock, and Bob gets it.
+pub fn passed_on_after_save(id: Id) -> Vec<Step> {
+    let release = [Save(id), Tick, Release(M, 0), Receive(R1)];
+    [KNOWN, &release, &[Request(M, Kind::New), Receive(R1), Confirm(0, R1)]].concat()
+}
+
 /// Returns bounds for one promotion, one REPLICAOF, one question and one new owner, unless `more`
 /// says otherwise.
 pub fn failover(opening: &[Step], more: &[(Bound, u8)]) -> Setup {
