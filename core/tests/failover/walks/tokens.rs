@@ -9,6 +9,7 @@ use redis_lock_core::{Bytes, Millis, Token};
 use std::collections::BTreeMap;
 
 struct Issue {
+    server: usize,
     ms: u64,
     key: Bytes,
     /// The token that the new one must exceed.
@@ -30,11 +31,12 @@ impl Tokens {
         Self { max_ttl, issues: BTreeMap::new(), compared: 0, fallen: None }
     }
 
-    pub fn on_issue(&mut self, ms: u64, key: &Bytes, token: Token) {
+    pub fn on_issue(&mut self, server: usize, ms: u64, key: &Bytes, token: Token) {
         let counts = |it: &Issue| it.is_told && it.key == *key && ms < it.ms + self.max_ttl.get();
         let largest = self.issues.iter().rfind(|(_, issues)| issues.iter().any(counts));
         let floor = largest.map(|(token, _)| *token);
         self.issues.entry(token).or_default().push(Issue {
+            server,
             ms,
             key: key.clone(),
             floor,
@@ -42,11 +44,13 @@ impl Tokens {
         });
     }
 
-    /// An owner hears of a token for this key.
-    pub fn tell(&mut self, key: &[u8], token: Token) {
-        // Two masters can issue the same token. Only one of them can confirm it.
-        let mut issues = self.issues.get_mut(&token).into_iter().flatten();
-        let Some(issue) = issues.rfind(|it| *it.key == *key) else { return };
+    /// An owner hears of a token for this key from this server.
+    pub fn tell(&mut self, server: usize, key: &[u8], token: Token) {
+        // Two masters can issue the same token. Only one of them can confirm it, so the
+        // issue of the replying server counts. Otherwise the latest one does.
+        let issues = self.issues.get_mut(&token).into_iter().flatten();
+        let of_key = issues.filter(|it| *it.key == *key);
+        let Some(issue) = of_key.max_by_key(|it| (it.server == server, it.ms)) else { return };
         issue.is_told = true;
         self.compared += u64::from(issue.floor.is_some());
         if let Some(floor) = issue.floor.filter(|floor| token <= *floor) {
