@@ -1,26 +1,22 @@
 //! Reads the address of the servers, with their passwords and certificates.
 
+mod syntax;
+
+pub use syntax::Kind;
+
 use crate::args::Connection;
 use crate::failure::{Failure, Result};
+use redis_lock_client::Client;
 use redis_lock_client::redis::sentinel::{SentinelClientBuilder, SentinelServerType};
 use redis_lock_client::redis::{
     self, ClientTlsConfig, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisConnectionInfo,
     TlsCertificates, TlsMode,
 };
-use redis_lock_client::{Client, parse_url};
 use std::env::VarError;
 use std::path::PathBuf;
+use syntax::{invalid, parse};
 
 const SENTINEL_PASSWORD: &str = "REDIS_SENTINEL_PASSWORD";
-const SCHEMES: &str = "it must begin with redis://, redis+sentinel://, redis+cluster://, \
-                       redis+majority:// or unix://; for TLS, write rediss instead of redis";
-
-pub enum Kind {
-    Single,
-    Cluster,
-    Majority,
-    Sentinel { name: String, login: RedisConnectionInfo },
-}
 
 pub struct Address {
     pub kind: Kind,
@@ -37,7 +33,7 @@ impl Address {
             (None, Err(VarError::NotUnicode(_))) => return Err(invalid("REDIS_URL is not UTF-8")),
             (None, _) => "redis://127.0.0.1".to_owned(),
         };
-        let (mut kind, urls) = split(url.trim())?;
+        let (mut kind, named_hosts) = parse(&url)?;
         if let Kind::Sentinel { login, .. } = &mut kind
             && let Some(password) = sentinel_password(args)?
         {
@@ -50,12 +46,8 @@ impl Address {
             root_cert: read(&args.cacert)?,
         };
         let password = read_password(&args.password_file)?;
-        let mut hosts = Vec::<ConnectionInfo>::new();
-        for url in urls {
-            let mut host = parse_url(&url)?;
-            if hosts.iter().any(|other| other.addr() == host.addr()) {
-                return Err(invalid(format!("it names {} twice", host.addr())));
-            }
+        let mut hosts = Vec::new();
+        for mut host in named_hosts {
             // Holders always speak protocol 3. In protocol 3, a subscription of `watch` would get
             // no reply.
             let mut login = host.redis_settings().clone().set_protocol(ProtocolVersion::RESP2);
@@ -114,53 +106,6 @@ impl Address {
         }
         builder.build().map(Client::sentinel)
     }
-}
-
-/// Turns an address with several hosts into an ordinary URL for each host.
-fn split(url: &str) -> Result<(Kind, Vec<String>)> {
-    let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid(SCHEMES))?;
-    let scheme = scheme.to_ascii_lowercase();
-    let (scheme, kind) = scheme.split_once('+').unwrap_or((&scheme, ""));
-    if matches!((scheme, kind), ("unix", "") | ("redis" | "valkey", "unix")) {
-        return Ok((Kind::Single, vec![url.to_owned()]));
-    }
-    if !matches!(scheme, "redis" | "rediss" | "valkey" | "valkeys")
-        || !matches!(kind, "" | "sentinel" | "cluster" | "majority")
-    {
-        return Err(invalid(SCHEMES));
-    }
-    let (login, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
-    // Report this mistake first, because it causes other errors.
-    if login.contains(['/', '?', '#']) {
-        parse_url(url)?;
-    }
-    let (rest, query) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
-    let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let (kind, db, port) = match (kind, path.split_once('/').unwrap_or((path, ""))) {
-        ("cluster", _) => (Kind::Cluster, path, ":6379"),
-        ("majority", _) => (Kind::Majority, path, ":6379"),
-        ("sentinel", ("", _)) => return Err(invalid("it must end with /NAME, the master's name")),
-        ("sentinel", (name, db)) => {
-            let no_login = RedisConnectionInfo::default();
-            (Kind::Sentinel { name: name.to_owned(), login: no_login }, db, ":26379")
-        }
-        _ if hosts.contains(',') => {
-            return Err(invalid(
-                "several hosts need redis+sentinel, redis+cluster or redis+majority",
-            ));
-        }
-        _ => return Ok((Kind::Single, vec![url.to_owned()])),
-    };
-    let url_of = |host: &str| {
-        let port = if host.contains(':') && !host.ends_with(']') { "" } else { port };
-        format!("{scheme}://{login}{host}{port}/{db}{query}")
-    };
-    Ok((kind, hosts.split(',').map(url_of).collect()))
-}
-
-/// The message leaves out the address, which can contain a password.
-fn invalid(reason: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("the address is invalid: {reason}"))
 }
 
 fn read(path: &Option<PathBuf>) -> Result<Option<Vec<u8>>> {
