@@ -28,7 +28,9 @@
 
 use crate::support::resp::Wire;
 use crate::support::transcript::reader::{Script, Step, rewritten};
-use crate::support::{Client, Release, Server, blocked_clients, cluster, eventually, replica_of};
+use crate::support::{
+    Client, Config, Group, Release, Server, blocked_clients, cluster, eventually,
+};
 use std::collections::BTreeMap;
 
 for_each_release! {
@@ -91,7 +93,8 @@ impl Replay {
             "cluster" => (cluster::alone().0, Vec::new()),
             "confirmed" => confirmed(),
             settings => {
-                (Server::with(&settings.split(';').map(str::trim).collect::<Vec<_>>()), Vec::new())
+                let settings = Vec::from_iter(settings.split(';').map(str::trim));
+                (config(&settings).start(), Vec::new())
             }
         };
         let watcher = server.client();
@@ -130,15 +133,19 @@ impl Replay {
     }
 }
 
+/// Describes a server for one case. With confirmed grants, a pause of a second changes the right
+/// replies, and the frozen file has only those without a pause.
+fn config(settings: &[&str]) -> Config {
+    let config = Config::for_tests().with(settings);
+    if settings.contains(&super::CONFIRM) { config.without_pauses() } else { config }
+}
+
 /// Starts a master with confirmed grants and its two replicas, and waits until it grants locks.
 fn confirmed() -> (Server, Vec<Server>) {
     let settings = ["appendonly yes", "redislock.confirm-grants yes", "redislock.max-ttl-ms 60000"];
-    let master = Server::with(&settings);
-    let replicas = vec![replica_of(&master, &settings), replica_of(&master, &settings)];
+    let mut replicas = Group::start(&config(&settings), 3).servers;
+    let master = replicas.remove(0);
     let mut client = master.client();
-    eventually("the replicas are online", || {
-        (client.text("INFO replication").matches("state=online").count() == 2).then_some(())
-    });
     eventually("a grant", || client.try_call(&["LOCK.ACQUIRE", "first", "alice", "60000"]).ok());
     eventually("a verdict", || (client.info("redislock_one_holder") == "ok").then_some(()));
     (master, replicas)
