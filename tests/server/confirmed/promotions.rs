@@ -1,7 +1,7 @@
 //! A promoted replica grants locks as soon as the other replica follows it.
 
 use super::{SETTINGS, Trio, confirmed, granted};
-use crate::support::{Client, Server, Stream, eventually, in_a_row, until};
+use crate::support::{Client, Server, Stream, eventually, in_a_row, now, until};
 
 fn refusal(client: &mut Client) -> String {
     client.error_of("LOCK.ACQUIRE probe prober 1000")
@@ -50,6 +50,7 @@ fn the_restart_of_one_replica_stops_nothing() {
     in_a_row(3, "no request is refused during a restart", || {
         trio.servers[2].crash();
         trio.wait_for_replicas(0, 1);
+        let followed = now();
         trio.follow(2, 0);
         let mut replica = trio.client(2);
         let mut refusals = 0;
@@ -58,7 +59,11 @@ fn the_restart_of_one_replica_stops_nothing() {
             for key in keys.by_ref().take(50) {
                 match master.try_call(&["LOCK.ACQUIRE", &key, "alice", "1000"]) {
                     Ok(reply) => assert_ne!(reply, redis::Value::Nil),
-                    Err(_) => refusals += 1,
+                    Err(error) => {
+                        // Only a doubt or a confirmation that takes a second explains a refusal.
+                        assert!(followed.elapsed().as_millis() >= 1_000, "{error}");
+                        refusals += 1;
+                    }
                 }
             }
             replica.info("redislock_gap_left_ms") == "0"
