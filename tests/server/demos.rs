@@ -29,7 +29,8 @@ fn with_the_lock_no_coupon_is_handed_out_twice() {
 #[test]
 fn clients_that_acquire_two_locks_in_one_step_do_not_deadlock() {
     let mut server = Server::start();
-    let demo = transfers::Demo { port: server.port(), time: Duration::from_secs(2), clients: 16 };
+    // A run is long enough that a pause of the server does not decide the comparison.
+    let demo = transfers::Demo { port: server.port(), time: Duration::from_secs(4), clients: 16 };
     let transfer = |mode| demo.transfer(mode).expect("every call works");
     // On a busy machine, clients rarely run at the same time, so a round can lose no money.
     let mut rounds = (0..10).map(|_| transfer(transfers::Mode::WithoutLocks));

@@ -2,7 +2,7 @@
 
 use super::{Trio, confirmed, granted, number, reaches, switch, with_lonely_master};
 use crate::support::server::free_port;
-use crate::support::{Client, Transcript, Version, Waiter, eventually};
+use crate::support::{Client, Transcript, Version, Waiter, check_without_cron, eventually};
 
 /// Returns three servers that know the locks `k`, `a` and `b` of `alice`.
 fn holding() -> Trio {
@@ -67,16 +67,15 @@ fn with_one_replica_the_reply_comes_after_the_replica_has_the_release() {
     assert!(withheld(&mut master) >= before + 2);
 }
 
-/// Unasked, a replica reports only once a second. At that rate, these requests would make the test
-/// time out.
+/// Unasked, a replica reports only once a second.
 #[test]
 fn a_release_that_changes_nothing_makes_the_replica_report() {
     let trio = with_one_replica();
     let mut master = trio.client(0);
-    let end = withheld(&mut master) + 200;
-    eventually("all releases are confirmed", || {
+    check_without_cron(|| {
+        let before = withheld(&mut master);
         assert_eq!(confirmed(&mut master, "LOCK.RELEASE free alice"), 0);
-        (withheld(&mut master) >= end).then_some(())
+        assert!(withheld(&mut master) > before);
     });
 }
 
