@@ -1,6 +1,7 @@
 //! Tests `redislock.confirm-grants`: a client hears of a grant only after a replica has it, and a
 //! master grants locks as soon as it has heard from two servers that have forgotten nothing.
 
+mod backlog;
 mod breaks;
 mod change;
 mod channel;
