@@ -4,8 +4,8 @@
 //! probes have invalid arguments, and change nothing. ACL DRYRUN would need an administrator.
 
 use super::finding::{Finding, IRRELEVANT, fail, pass, skip, warn};
+use super::slots::own_key;
 use crate::server::{Server, explain};
-use redis_lock_client::redis::cluster_routing::Slot;
 use redis_lock_client::redis::{RedisError, RedisResult, cmd};
 use std::collections::BTreeSet;
 
@@ -58,20 +58,6 @@ pub fn refusal(server: &mut Server, words: &[&str]) -> RedisResult<(String, Stri
         Some(code) => Ok((code.to_owned(), error.detail().unwrap_or_default().to_owned())),
         None => Err(error),
     }
-}
-
-/// Returns the slots of this cluster node as CLUSTER NODES lists them, such as `0-99` or `[42->-ID]`.
-pub fn own_slots(server: &mut Server) -> Option<Vec<String>> {
-    let nodes: String = server.call(cmd("CLUSTER").arg("NODES")).ok()?;
-    let own = nodes.lines().find(|line| line.contains(" myself,"))?;
-    Some(own.split(' ').skip(8).map(String::from).collect())
-}
-
-/// Returns a key in the first slot of this cluster master. A master redirects keys of other slots.
-pub fn own_key(server: &mut Server) -> Option<String> {
-    let slots = own_slots(server)?;
-    let slot = Slot::new(slots.first()?.split('-').next()?.parse().ok()?)?;
-    (0..200_000).map(|number| number.to_string()).find(|key| Slot::for_key(key) == slot)
 }
 
 fn writes(server: &mut Server, key: &str) -> RedisResult<Option<Finding>> {

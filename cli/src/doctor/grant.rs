@@ -1,10 +1,11 @@
 //! Acquires and releases a lock, because only a grant shows that locks work.
 
-use super::access::{DEFAULT_KEY, no_reply, own_key, refusal, refused};
+use super::access::{DEFAULT_KEY, no_reply, refusal, refused};
 use super::facts::Facts;
 use super::finding::{Finding, IRRELEVANT, Level, fail, pass, skip};
 use super::group::Group;
 use super::next_start::may_lack_module;
+use super::slots::own_key;
 use crate::clock::now;
 use crate::server::Server;
 use redis_lock_client::redis::RedisResult;

@@ -13,6 +13,7 @@ mod process;
 mod saved;
 mod sentinel;
 mod settings;
+mod slots;
 mod survey;
 mod wait;
 
