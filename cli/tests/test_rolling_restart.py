@@ -57,3 +57,9 @@ def test_a_link_that_is_up_is_not_enough(site: Site, kind: type[Rollout]) -> Non
     assert not rollout.has_settled()
     master.call("CLIENT", "UNPAUSE")
     eventually("the group recovers", rollout.has_settled)
+
+
+def test_a_replica_without_the_setting_has_not_recovered(site: Site) -> None:
+    rollout = Rollout(site)
+    rollout.pods[2].call("CONFIG", "SET", "redislock.confirm-grants", "no")
+    eventually("the rule says no", lambda: not rollout.has_settled())
