@@ -159,8 +159,10 @@ pub fn two_with(settings: &[&str]) -> (Server, Server) {
 
 /// Starts a master that serves all slots, and one replica.
 pub fn pair() -> (Server, Server) {
-    let master = node();
-    let replica = node();
+    // After half of this time without a reply, a node closes its link, and can lose a vote with it.
+    let settings = ["cluster-node-timeout 8000"];
+    let master = node_with(&settings);
+    let replica = node_with(&settings);
     form([&master, &replica], Layout { masters: 1, replicas_each: 1 });
     (master, replica)
 }
