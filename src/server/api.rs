@@ -470,6 +470,17 @@ impl Key<'_> {
         unsafe { server!(RedisModule_SetExpire)(self.raw.get(), long(ms)) };
     }
 
+    /// Returns the Unix time in milliseconds at which the key expires, or `None` without a TTL.
+    pub fn expiry_ms(&self) -> Option<u64> {
+        // SAFETY: the caller has opened the key with `Access::Write`.
+        u64::try_from(unsafe { server!(RedisModule_GetAbsExpire)(self.raw.get()) }).ok()
+    }
+
+    pub fn expire_at(&self, unix_ms: u64) {
+        // SAFETY: the caller has opened the key with `Access::Write`.
+        unsafe { server!(RedisModule_SetAbsExpire)(self.raw.get(), long(unix_ms)) };
+    }
+
     /// Removes the TTL that a client has set on the key with EXPIRE.
     pub fn persist(&self) {
         const NONE: c_longlong = raw::REDISMODULE_NO_EXPIRE as c_longlong;
