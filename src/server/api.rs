@@ -470,9 +470,11 @@ impl Key<'_> {
         unsafe { server!(RedisModule_SetExpire)(self.raw.get(), long(ms)) };
     }
 
-    /// Returns the Unix time in milliseconds at which the key expires, or `None` without a TTL.
-    pub fn expiry_ms(&self) -> Option<u64> {
-        // SAFETY: the caller has opened the key with `Access::Write`.
+    /// Returns the Unix time in milliseconds at which the key expires, or `None` without a TTL or
+    /// without a value of this type.
+    pub fn expiry_ms(&self, of_type: &ValueType) -> Option<u64> {
+        self.own_value(of_type)?;
+        // SAFETY: the key has a value. Without one, this call crashes Redis 8.8.
         u64::try_from(unsafe { server!(RedisModule_GetAbsExpire)(self.raw.get()) }).ok()
     }
 
