@@ -421,21 +421,22 @@ impl Key<'_> {
 
     /// Returns the value of the key, or `None` if the key does not exist.
     pub fn value(&self, of_type: &ValueType) -> Result<Option<u64>, OtherType> {
-        const EMPTY: c_int = raw::REDISMODULE_KEYTYPE_EMPTY as c_int;
-        if let Some(value) = self.own_value(of_type) {
-            return Ok(Some(value));
+        match self.own_value(of_type) {
+            None if self.exists() => Err(OtherType),
+            value => Ok(value),
         }
+    }
+
+    fn exists(&self) -> bool {
+        const EMPTY: c_int = raw::REDISMODULE_KEYTYPE_EMPTY as c_int;
         // SAFETY: `Context::open` opened the key. For a missing key, the pointer is null, which the
         // server accepts.
-        if unsafe { server!(RedisModule_KeyType)(self.raw.get()) } == EMPTY {
-            return Ok(None);
-        }
-        Err(OtherType)
+        unsafe { server!(RedisModule_KeyType)(self.raw.get()) != EMPTY }
     }
 
     /// Returns the value of the key, or `None` if the key does not exist or has another type.
     pub fn own_value(&self, of_type: &ValueType) -> Option<u64> {
-        // SAFETY: as in `value`.
+        // SAFETY: as in `exists`.
         unsafe {
             let is_own = server!(RedisModule_ModuleTypeGetType)(self.raw.get()) == of_type.as_ptr();
             is_own.then(|| server!(RedisModule_ModuleTypeGetValue)(self.raw.get()) as u64)
@@ -470,16 +471,19 @@ impl Key<'_> {
         unsafe { server!(RedisModule_SetExpire)(self.raw.get(), long(ms)) };
     }
 
-    /// Returns the Unix time in milliseconds at which the key expires, or `None` without a TTL or
-    /// without a value of this type.
-    pub fn expiry_ms(&self, of_type: &ValueType) -> Option<u64> {
-        self.own_value(of_type)?;
+    /// Returns the Unix time in milliseconds at which the key expires, or `None` without a TTL.
+    pub fn expiry_ms(&self) -> Option<u64> {
+        if !self.exists() {
+            return None;
+        }
         // SAFETY: the key has a value. Without one, this call crashes Redis 8.8.
         u64::try_from(unsafe { server!(RedisModule_GetAbsExpire)(self.raw.get()) }).ok()
     }
 
+    /// Sets the Unix time in milliseconds at which the key expires.
     pub fn expire_at(&self, unix_ms: u64) {
-        // SAFETY: the caller has opened the key with `Access::Write`.
+        // SAFETY: the caller has opened the key with `Access::Write`. The server ignores a key
+        // without a value.
         unsafe { server!(RedisModule_SetAbsExpire)(self.raw.get(), long(unix_ms)) };
     }
 

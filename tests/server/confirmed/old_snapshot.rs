@@ -40,3 +40,28 @@ fn an_extension_after_the_snapshot_reaches_a_replica_after_a_clean_restart() {
 fn an_extension_after_the_snapshot_reaches_a_replica_after_a_crash() {
     check_extension_reaches_the_replica(Server::kill);
 }
+
+#[test]
+fn a_key_keeps_its_ttl_unless_its_lease_has_grown_after_the_snapshot() {
+    let mut trio = Trio::with(&[]);
+    let mut master = trio.client(0);
+    for key in ["same", "extended"] {
+        confirmed(&mut master, &format!("LOCK.ACQUIRE {key} alice {}", LEASE_MS / 2));
+        master.say(&format!("PEXPIRE {key} {LEASE_MS}"));
+    }
+    trio.catch_up();
+    master.say("SAVE");
+    assert_eq!(confirmed(&mut master, &format!("LOCK.EXTEND extended alice {LEASE_MS}")), 1);
+    trio.catch_up();
+
+    trio.servers[0].kill();
+    trio.servers[0].start_again();
+    trio.gather_around(0);
+    trio.settle(0);
+    trio.catch_up();
+    for id in 0..3 {
+        let mut client = trio.client(id);
+        assert!(client.number("PTTL same") > 0, "server {id}");
+        assert_eq!(client.number("PTTL extended"), -1, "server {id}");
+    }
+}
