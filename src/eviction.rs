@@ -27,9 +27,14 @@ pub fn read_policy(ctx: Context<'_>) {
     IS_LFU.store(policy(ctx) == "allkeys-lfu", Ordering::Relaxed);
 }
 
+/// Returns whether the policy evicts keys without a TTL, such as locks.
+pub fn policy_evicts_locks(ctx: Context<'_>) -> bool {
+    policy(ctx).starts_with("allkeys")
+}
+
 /// Logs a warning if the policy can evict locks.
 pub fn warn_of_policy(ctx: Context<'_>) {
-    if policy(ctx).starts_with("allkeys") {
+    if policy_evicts_locks(ctx) {
         let text = "maxmemory-policy can evict held locks, which can then get a second holder";
         log(Level::Warning, &format!("{text}. {CURE}"));
     }

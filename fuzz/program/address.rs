@@ -1,4 +1,4 @@
-//! What holds for every address.
+//! The properties of every address.
 
 #[allow(dead_code, reason = "the program uses the rest")]
 #[path = "../../cli/src/address/syntax.rs"]

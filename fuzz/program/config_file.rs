@@ -1,4 +1,4 @@
-//! What holds for every line of redis.conf.
+//! The properties of every line of redis.conf.
 
 #[path = "../../cli/src/doctor/config_file/syntax.rs"]
 mod syntax;

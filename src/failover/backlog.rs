@@ -7,7 +7,7 @@
 use crate::server::Context;
 use crate::server::global::Global;
 use crate::state;
-use redis_lock_core::{BootTime, Millis};
+use redis_lock_core::{BootTime, MAX_REPLICAS, Millis};
 
 /// A replica tries to reconnect once a second.
 const TIME_TO_RECONNECT: Millis = Millis::new(2_000);
@@ -22,11 +22,11 @@ pub fn on_load() {
 /// Returns whether a takeover should pause, because a missing replica may still need the backlog.
 /// The rest of the backlog is for the last batch of notes, and for the writes of clients.
 pub fn is_needed_by_replica(ctx: Context<'_>, now: BootTime) -> bool {
-    let number = |name| -> u64 {
+    let number = |name| -> usize {
         let text = ctx.server_info(c"replication", name).unwrap_or_default();
         text.parse().unwrap_or_default()
     };
     WAITS_UNTIL.with(|until| now < *until)
-        && number(c"connected_slaves") < 2
+        && number(c"connected_slaves") < MAX_REPLICAS
         && number(c"repl_backlog_histlen") > number(c"repl_backlog_size") / 2
 }

@@ -1,4 +1,4 @@
-//! What a restart costs a server without an AOF, and what its log says about that.
+//! The cost of a restart without an AOF, and the warning in the log.
 
 use crate::support::Server;
 
