@@ -126,6 +126,9 @@ fn check_all(address: &Address, key: &str) -> Result<Vec<Row>> {
             rows.extend(examine(facts, &group));
         }
     }
+    if let Some(slots) = all.iter().find_map(|facts| facts.slots.as_ref()) {
+        rows.extend(slots.check_empty_masters());
+    }
     if let Kind::Sentinel { name, login, .. } = &address.kind {
         let hosts = address.hosts.iter().map(|it| it.clone().set_redis_settings(login.clone()));
         rows.extend(sentinel::check(&Vec::from_iter(hosts), name, all.first().copied()));
