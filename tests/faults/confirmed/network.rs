@@ -8,8 +8,8 @@
 use crate::support::Proxy;
 use crate::support::proxy::Direction;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -26,10 +26,14 @@ const MAX_HOSTS: usize = 16;
 /// The shortest time that data needs to reach or to leave a lagging host.
 const LAG: Duration = Duration::from_millis(20);
 
+type Cuts = [[bool; MAX_HOSTS]; MAX_HOSTS];
+
 /// The state of all links.
 #[derive(Clone, Default)]
 pub struct Network {
-    cuts: Arc<[[AtomicBool; MAX_HOSTS]; MAX_HOSTS]>,
+    cuts: Arc<Mutex<Cuts>>,
+    /// Each reconnect on a cut link adds a waiting thread. If they polled, they would starve the servers.
+    healed: Arc<Condvar>,
     lags: Arc<[AtomicBool; MAX_HOSTS]>,
 }
 
@@ -40,16 +44,17 @@ pub fn source(host: usize) -> String {
 
 impl Network {
     pub fn cut(&self, Link { from, to }: Link) {
-        self.cuts[from][to].store(true, Ordering::Relaxed);
+        self.cuts()[from][to] = true;
     }
 
     /// Ends all cuts.
     pub fn heal(&self) {
-        self.cuts.iter().flatten().for_each(|cut| cut.store(false, Ordering::Relaxed));
+        *self.cuts() = Cuts::default();
+        self.healed.notify_all();
     }
 
-    fn is_cut(&self, Link { from, to }: Link) -> bool {
-        self.cuts[from][to].load(Ordering::Relaxed)
+    fn cuts(&self) -> MutexGuard<'_, Cuts> {
+        self.cuts.lock().expect("no panic")
     }
 
     /// Makes the links between one host and the others slow, and all other links fast.
@@ -80,9 +85,8 @@ impl Network {
         if self.is_slow(link) {
             sleep(LAG);
         }
-        while self.is_cut(link) {
-            sleep(Duration::from_millis(2));
-        }
+        let is_cut = |cuts: &mut Cuts| cuts[link.from][link.to];
+        drop(self.healed.wait_while(self.cuts(), is_cut).expect("no panic"));
     }
 }
 
