@@ -11,12 +11,15 @@ pub enum Product {
 }
 
 /// The major and minor versions that CI tests. `scripts/download` gets these servers.
-const TESTED: [(Product, [u8; 2]); 6] = [
+const TESTED: [(Product, [u8; 2]); 9] = [
     (Product::Redis, [7, 0]),
     (Product::Redis, [7, 2]),
+    (Product::Redis, [7, 4]),
     (Product::Redis, [8, 0]),
+    (Product::Redis, [8, 6]),
     (Product::Redis, [8, 8]),
     (Product::Valkey, [8, 1]),
+    (Product::Valkey, [9, 0]),
     (Product::Valkey, [9, 1]),
 ];
 
@@ -38,6 +41,13 @@ impl Version {
 
     pub fn is_valkey(self) -> bool {
         self.product == Product::Valkey
+    }
+
+    /// Returns whether this minor version is newer than all tested versions of its product.
+    pub fn is_newer(self) -> bool {
+        let [major, minor, _] = self.number;
+        let mut tested = TESTED.iter().filter(|(product, _)| *product == self.product);
+        tested.all(|(_, number)| *number < [major, minor])
     }
 }
 
@@ -66,6 +76,11 @@ pub fn is_tested() -> bool {
     VERSION.get().is_some_and(|version| version.is_tested)
 }
 
+/// Returns [`Version::is_newer`] to callers without a context.
+pub fn is_newer() -> bool {
+    VERSION.get().is_some_and(|version| version.is_newer())
+}
+
 #[cfg(test)]
 mod tests {
     use super::Product::{Redis, Valkey};
@@ -78,6 +93,16 @@ mod tests {
         }
         for (product, number) in [(Redis, [8, 10, 0]), (Redis, [9, 1, 0]), (Valkey, [9, 2, 0])] {
             assert!(!Version::new(product, number).is_tested, "{number:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_minor_version_after_all_tested_ones_of_its_product_is_newer() {
+        for (product, number) in [(Redis, [8, 10, 0]), (Redis, [9, 0, 0]), (Valkey, [9, 2, 0])] {
+            assert!(Version::new(product, number).is_newer(), "{number:?}");
+        }
+        for (product, number) in [(Redis, [8, 4, 0]), (Redis, [8, 8, 9]), (Valkey, [8, 0, 9])] {
+            assert!(!Version::new(product, number).is_newer(), "{number:?}");
         }
     }
 }

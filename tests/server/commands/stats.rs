@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 38] = [
+const FIELDS: [&str; 39] = [
     "locks",
     "waiters",
     "queued",
@@ -42,6 +42,7 @@ const FIELDS: [&str; 38] = [
     "server_tested",
     "stats_since",
     "stats_period_ms",
+    "server_newer",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

@@ -1,6 +1,6 @@
 /* Stands for a later server that keeps every documented promise. It loads the module that the
- * variable REAL_MODULE names, reports the version 99.0.0, and hands each command a copy of its list
- * of arguments. An edit of that list therefore reaches no replica. */
+ * variable REAL_MODULE names, reports the version in SERVER_VERSION (0x080200 is 8.2.0), and hands
+ * each command a copy of its list of arguments. An edit of that list therefore reaches no replica. */
 #include "../module.h"
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -35,7 +35,7 @@ static int create_command(void *ctx, const char *name, Handler *handler, const c
     return RedisModule_CreateCommand(ctx, name, run_on_copy, flags, first, last, step);
 }
 
-static int later_version(void) { return 0x630000; }
+static int later_version(void) { return strtol(getenv("SERVER_VERSION"), NULL, 16); }
 
 static int lookup(const char *name, void *function) {
     if (strcmp(name, "RedisModule_CreateCommand") == 0) {
