@@ -1,8 +1,9 @@
 # The official image of Redis with the module and the program, on Debian or on Alpine Linux, for x86-64 or ARM64:
 #
 #   docker build -t redis-lock .
-#   docker build -t redis-lock --build-arg REDIS=8.0-alpine .
-ARG REDIS=8.0-bookworm
+#   docker build -t redis-lock --build-arg REDIS=8.8-alpine .
+ARG REDIS=8.8-trixie
+# A module from Debian 12 also loads on the older images, and in Bitnami's.
 ARG RUST=1.95-slim-bookworm
 
 # The module must fit the C library of this image. A module for musl also needs a server with musl for its profile.
@@ -34,8 +35,8 @@ COPY --from=files /files/bin/redis-lock /usr/local/bin/
 COPY --from=files /files/lib/redis/modules/libredis_lock.so /usr/local/lib/redis-lock/
 COPY --from=files /files/share/redis-lock/monitoring /usr/local/share/redis-lock/monitoring
 COPY --from=files /files/share/redis-lock/redis.conf /usr/local/etc/redis/
-# The entrypoint passes --loadmodule for each file in /usr/local/lib/redis/modules. After CONFIG REWRITE, the next start
-# would load these modules twice, and fail. So they move to another folder, and redis.conf loads them.
+# The official entrypoint passes --loadmodule for each file in /usr/local/lib/redis/modules. After CONFIG REWRITE, the next
+# start would load these modules twice, and fail. So they move to another folder, and redis.conf loads them.
 # In a container, the server listens on all addresses. Docker decides which ports are reachable.
 RUN conf=/usr/local/etc/redis/redis.conf \
  && sed -i -e 's|^loadmodule .*|loadmodule /usr/local/lib/redis-lock/libredis_lock.so|' \
@@ -45,4 +46,8 @@ RUN conf=/usr/local/etc/redis/redis.conf \
       mv "$module" /usr/local/lib/redis/ && echo "loadmodule /usr/local/lib/redis/${module##*/}" >>"$conf"; \
     done \
  && chown -R redis:redis /usr/local/etc/redis
+COPY packaging/entrypoint /usr/local/bin/redis-lock-entrypoint
+# Redis 8.0's image declares this volume, and newer ones do not. Without it, Compose would drop the data in an upgrade.
+VOLUME /data
+ENTRYPOINT ["redis-lock-entrypoint"]
 CMD ["redis-server", "/usr/local/etc/redis/redis.conf"]

@@ -55,7 +55,7 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
           publish -t "${IMAGE:?Set the repository variable IMAGE.}:$version" -t "$IMAGE:latest"
-          publish -t "$IMAGE:$version-alpine" -t "$IMAGE:alpine" --build-arg REDIS=8.0-alpine
+          publish -t "$IMAGE:$version-alpine" -t "$IMAGE:alpine" --build-arg REDIS=8.8-alpine
       - run: |
           notes="CHANGELOG.md lists the changes. The image is \`$IMAGE:${GITHUB_REF_NAME#v}\`."
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes "$notes" ./*
