@@ -65,7 +65,7 @@ def test_a_key_that_is_too_large(site: Site) -> None:
 
 @pytest.mark.parametrize("seconds", [-5, 5])
 def test_clocks_that_differ(site: Site, monkeypatch: pytest.MonkeyPatch, seconds: int) -> None:
-    site.shell(f"cc -shared -fPIC -o clock.so {ROOT}/tests/faults/wall_clock.c")
+    site.shell(f"cc -shared -fPIC -o clock.so '{ROOT}/tests/faults/wall_clock.c'")
     (site.folder / "offset").write_bytes(struct.pack("q", seconds))
     with monkeypatch.context() as patch:
         patch.setenv("LD_PRELOAD", f"{site.folder}/clock.so")

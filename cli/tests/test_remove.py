@@ -106,7 +106,7 @@ def test_one_server_without_persistence_loses_only_the_module(site: Site) -> Non
 
 
 def test_a_group_with_sentinel_confirmed_grants_and_another_module_loses_only_ours(site: Site) -> None:
-    site.shell(f"cc -shared -fPIC -o other.so {ROOT}/cli/tests/other_state.c")
+    site.shell(f"cc -shared -fPIC -o other.so '{ROOT}/cli/tests/other_state.c'")
     settings = ["appendonly yes", "redislock.confirm-grants yes", f"loadmodule {site.folder}/other.so"]
     servers = [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
     sentinel = site.use_sentinel(2)

@@ -32,7 +32,7 @@ class Single:
         self.masters, self.ports = [self.server], [self.server.port]
 
     def start(self, *settings: str, sentinel: bool = False) -> Server:
-        module = [f"loadmodule {self.module}"] if self.module and not sentinel else []
+        module = [f'loadmodule "{self.module}"'] if self.module and not sentinel else []
         folder = self.folder / str(len(self.started))
         server = Server(folder, *module, *settings, module=False, sentinel=sentinel, program=self.program)
         self.started.append(server)

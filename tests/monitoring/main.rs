@@ -267,8 +267,8 @@ fn each_name_of_a_family_gets_a_label_of_its_own() {
     let server = Server::start();
     let mut client = server.client();
     for (name, _) in names {
-        client.call(&[b"LOCK.ACQUIRE", name, b"holder", b"600000"]);
-        client.call(&[b"LOCK.ACQUIRE", name, b"waiter", b"600000", b"QUEUE", b"600000"]);
+        client.call(&[b"LOCK.ACQUIRE".as_slice(), name, b"holder", b"600000"]);
+        client.call(&[b"LOCK.ACQUIRE".as_slice(), name, b"waiter", b"600000", b"QUEUE", b"600000"]);
     }
     client.say("SELECT 12");
     client.acquired("report", "holder", 600_000);

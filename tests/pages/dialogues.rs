@@ -10,6 +10,7 @@
 
 use crate::pages;
 use crate::support::Server;
+use crate::support::config::installed;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -25,7 +26,8 @@ struct Cli {
 
 impl Cli {
     fn start(server: &Server) -> Self {
-        let mut child = Command::new("redis-cli")
+        let mut child = Command::new(installed("cli"))
+            .env_remove("REDISCLI_AUTH")
             .args(["-3", "--no-raw", "-p", &server.port().to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

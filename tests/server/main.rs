@@ -2,7 +2,7 @@
 //! Each test starts its own servers, so all tests can run in parallel. Tests that are only a
 //! transcript are data files in `tests/transcripts`.
 //!
-//! To test another server or module, set `REDIS_SERVER` or `MODULE` to its path.
+//! To test another server or module, set `REDIS_SERVER` or `REDIS_LOCK_MODULE` to its path.
 
 mod change;
 mod cluster;

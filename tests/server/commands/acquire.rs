@@ -31,11 +31,11 @@ fn every_grant_of_a_key_has_a_larger_token() {
 }
 
 fn acquire(client: &mut Client, key: &[u8], owner: &[u8]) -> Value {
-    client.call(&[b"LOCK.ACQUIRE", key, owner, b"60000"])
+    client.call(&[b"LOCK.ACQUIRE".as_slice(), key, owner, b"60000"])
 }
 
 fn release(client: &mut Client, key: &[u8], owner: &[u8]) -> Value {
-    client.call(&[b"LOCK.RELEASE", key, owner])
+    client.call(&[b"LOCK.RELEASE".as_slice(), key, owner])
 }
 
 /// Returns byte strings that are easily confused with each other.

@@ -105,7 +105,7 @@ fn restore_and_migrate_work_as_before() {
         from.admin.say(&format!("SET {key} value"));
         let dump = from.admin.bytes(&["DUMP", key]);
         from.admin.say(&format!("MIGRATE 127.0.0.1 {} {key} 0 60000", to.server.port()));
-        from.admin.call(&[b"RESTORE", key.as_bytes(), b"0", &dump]);
+        from.admin.call(&[b"RESTORE".as_slice(), key.as_bytes(), b"0", &dump]);
         for node in [&mut from, &mut to] {
             assert_eq!(node.admin.text(&format!("GET {key}")), "value");
         }

@@ -27,7 +27,7 @@ fn locks_of_every_kind_survive_a_crash() {
         client.acquired("released", "alice", 600_000);
         client.release("released", "alice");
         let dump = client.bytes(&["DUMP", "held"]);
-        client.call(&[b"RESTORE", b"restored" as &[u8], b"0", &dump]);
+        client.call(&[b"RESTORE".as_slice(), b"restored", b"0", &dump]);
         let digest = client.text("DEBUG DIGEST");
         (persistence.save)(&mut client);
         server.crash();
@@ -63,13 +63,13 @@ fn keys_and_owners_of_any_bytes_survive_a_crash() {
         let mut server = persistence.server();
         let mut client = server.client();
         for (key, owner) in pairs {
-            client.call(&[b"LOCK.ACQUIRE", key, owner, b"60000"]);
+            client.call(&[b"LOCK.ACQUIRE".as_slice(), key, owner, b"60000"]);
         }
         (persistence.save)(&mut client);
         server.crash();
         let mut client = server.client();
         for (key, owner) in pairs {
-            let released = client.call(&[b"LOCK.RELEASE", key, owner]);
+            let released = client.call(&[b"LOCK.RELEASE".as_slice(), key, owner]);
             assert_eq!(released, Value::Int(1), "{}: {}", persistence.name, owner.escape_ascii());
         }
     });

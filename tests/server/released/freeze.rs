@@ -16,7 +16,8 @@ use std::path::Path;
 /// remove the lines that differ between servers. This command wrote the folder `5`, on Redis 7.0:
 ///
 /// ```text
-/// MODULE=target/released/add90af/libredis_lock.so cargo test --test server -- --ignored write_the
+/// export REDIS_LOCK_MODULE=target/released/add90af/libredis_lock.so
+/// cargo test --test server -- --ignored write_the
 /// ```
 #[test]
 #[ignore = "writes files for the folder of a new version"]
@@ -148,8 +149,8 @@ fn dumps(client: &mut Client) -> Vec<u8> {
         let Value::Array(keys) = client.say("KEYS *") else { panic!("no keys") };
         for key in keys {
             let Value::BulkString(key) = key else { panic!("no key") };
-            let payload = client.bytes(&[b"DUMP", &key[..]]);
-            let Value::Int(expiry) = client.call(&[b"PEXPIRETIME", &key[..]]) else {
+            let payload = client.bytes(&[b"DUMP".as_slice(), &key]);
+            let Value::Int(expiry) = client.call(&[b"PEXPIRETIME".as_slice(), &key]) else {
                 panic!("no time")
             };
             let expiry = expiry.max(0).to_string();

@@ -92,7 +92,7 @@ fn add(server: &Server, client: &mut Client, db: u32, connections: &mut Connecti
         (b"owner:512", &[b'o'; 512]),
         (b"owner:\x00\r\n\xff", b"\x00\r\n\xff \"'\\"),
     ] {
-        client.call(&[b"LOCK.ACQUIRE", key, owner, DAY.to_string().as_bytes()]);
+        client.call(&[b"LOCK.ACQUIRE".as_slice(), key, owner, DAY.to_string().as_bytes()]);
     }
     // One connection stays open, and the other one closes.
     for key in ["session:open", "session:closed"] {
@@ -142,8 +142,8 @@ pub fn describe(client: &mut Client) -> String {
     let mut text = String::new();
     for (db, key) in keys {
         client.say(&format!("SELECT {db}"));
-        let info = client.call(&[b"LOCK.INFO", key]);
-        let expiry = client.call(&[b"EXPIRETIME", key]);
+        let info = client.call(&[b"LOCK.INFO".as_slice(), key]);
+        let expiry = client.call(&[b"EXPIRETIME".as_slice(), key]);
         text += &format!("db {db}, key {}: {}", key.escape_ascii(), mode(&info));
         if let Value::Int(time @ 0..) = expiry {
             text += &format!(", with a TTL until {time}");

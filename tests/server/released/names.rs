@@ -20,7 +20,10 @@ fn each_make_target_of_a_release_exists(release: Release) {
 fn each_file_that_a_release_installs_with_the_module_is_installed(release: Release) {
     let root = tempfile::tempdir().expect("a folder");
     let mut make = Command::new("make");
-    make.current_dir(in_repository("")).env_remove("MAKEFLAGS").arg("install-module");
+    make.current_dir(in_repository(""))
+        .env_remove("MAKEFLAGS")
+        .env_remove("PREFIX")
+        .arg("install-module");
     make.arg(format!("MODULE={}", module().display()));
     make.arg(format!("DESTDIR={}", root.path().display()));
     let output = make.output().expect("make is installed");

@@ -66,7 +66,7 @@ fn waiters_of(locks: &str, heading: &str) -> Vec<String> {
 fn handed_over(client: &mut Client) -> Vec<String> {
     let mut owners = Vec::new();
     while let Some(next) = next_owner(client) {
-        client.call(&[b"LOCK.RELEASE", &b"queue"[..], &next]);
+        client.call(&[b"LOCK.RELEASE".as_slice(), b"queue", &next]);
         owners.push(next.escape_ascii().to_string());
     }
     owners.split_off(1)

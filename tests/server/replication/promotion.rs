@@ -79,7 +79,7 @@ fn an_old_dump_does_not_change_the_generation_of_tokens() {
     on_master.say("REPLICAOF NO ONE");
     let replica = replica_of(&master, &[]);
     let mut on_replica = replica.client();
-    on_master.call(&[b"RESTORE", &b"copy"[..], b"0", &dump]);
+    on_master.call(&[b"RESTORE".as_slice(), b"copy", b"0", &dump]);
     catch_up(&mut on_master, &mut on_replica);
     on_replica.say("REPLICAOF NO ONE");
     assert_ne!(generation(&mut on_master), generation(&mut on_replica));
