@@ -111,7 +111,7 @@ impl Rollout {
         self.follow_master();
     }
 
-    /// Replaces the module by the steps of docs/OPERATIONS.md. `before_failover` gets each replica.
+    /// Replaces the module by the steps of docs/UPGRADE.md. `before_failover` gets each replica.
     pub fn roll(&mut self, module: &Path, failover: Failover, before_failover: impl Fn(&Server)) {
         let old = self.master;
         let replicas = self.replicas();
