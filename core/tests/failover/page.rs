@@ -21,28 +21,41 @@ const QUOTED: [Part; 9] = [
     Part::ReadsWhileOff,
 ];
 
-/// The opening `HELD`, for which the page writes "…".
-const HELD: &str =
-    "M grants to Alice. R1 stores Alice's hold. M replies to Alice, confirmed by R1.";
+/// The steps of the opening `HELD`.
+const HELD: &str = "M grants to Alice\nR1 stores Alice's hold\nM replies to Alice, confirmed by R1";
 
-/// Returns the steps of each quotation, in one line and without emphasis. A quotation begins with
-/// a label in italics that ends with a colon.
+const SERVERS: [&str; 3] = ["M", "R1", "R2"];
+
+/// Returns the numbered list of each quotation, without emphasis. The list follows a label in
+/// italics that ends with a colon.
 fn quotations() -> Vec<String> {
     let page = fs::read_to_string(PAGE).expect("the page exists");
-    let steps = |quotation: &str| {
-        let (_label, steps) = quotation.split_once(":*").expect("a quotation has a label");
-        let words: Vec<&str> = steps.split_whitespace().filter(|it| *it != ">").collect();
-        words.join(" ").replace("**", "")
-    };
-    page.split("\n\n").filter(|it| it.starts_with('>')).map(steps).collect()
+    let lists = page.split(":*\n\n").skip(1).filter_map(|rest| rest.split("\n\n").next());
+    lists.map(|list| list.replace("**", "")).collect()
+}
+
+/// Returns a story as the page lists it. The opening is one step, and so is a question with its
+/// answer. An answer that comes after other events stays a step of its own.
+fn numbered_list(story: &[String]) -> String {
+    let mut steps = story.join("\n").replace(HELD, "Alice gets her token");
+    for master in SERVERS {
+        for replica in SERVERS {
+            let asked = format!("{master} asks\n{replica} gets the question");
+            let answered = format!("{asked}\n{replica} answers");
+            steps = steps.replace(&answered, &format!("{master} asks, and {replica} answers"));
+            steps = steps.replace(&asked, &format!("{master} asks {replica}"));
+        }
+    }
+    let lines = (1..).zip(steps.lines()).map(|(number, step)| format!("{number}. {step}."));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Asserts that the search finds two holders without this part, by the steps that the page quotes.
 pub fn assert_quoted(part: Part, setup: Setup) {
     let outcome = search(&Setup { without: Some(part), ..setup });
     let failure = outcome.failure.unwrap_or_else(|| panic!("nothing fails without {part:?}"));
-    let found = format!("{}.", failure.story.join(". ")).replace(HELD, "…");
-    println!("without {part:?}: {}: {found}", failure.harm);
+    let found = numbered_list(&failure.story);
+    println!("without {part:?}: {}:\n{found}", failure.harm);
     assert_eq!(failure.harm, "two holders");
     let index = QUOTED.iter().position(|it| *it == part).expect("QUOTED lists the part");
     assert_eq!(quotations().get(index), Some(&found), "docs/PROTOCOL.md, without {part:?}");
