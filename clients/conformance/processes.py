@@ -1,4 +1,54 @@
-"""Watches a program through the lines that it prints."""
+"""Watches a program through the lines that it prints.
+
+The protocol of a worker follows. "The work" is the code that runs while the lock is held.
+
+    ARGUMENT                    MEANING
+    setup=single, sentinel or   the kind of servers; "distant" passes `single`; the sentinels know the master as `main`
+      cluster
+    ports=7001,7002             the ports of the server, the sentinels or some nodes, on 127.0.0.1; the worker uses all
+                                  of them, in this order
+    tls=PATH                    use TLS, and trust the CA in this PEM file; the certificate is for 127.0.0.1 and
+                                  localhost, and the client needs none
+    connect_timeout=MS          the time that the user's client allows for opening a connection, and for its commands
+    LOCK                        the lock for `go`
+
+A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options can follow: `ttl=`, `wait=`, `at_least=`,
+`at_most=`, `cooldown=`, `limit=`, `name=` and `shared=1`. Times are in milliseconds.
+
+    IT READS                  IT DOES                                               IT PRINTS
+                              starts                                                `ready`, or `ready positions=N` if
+                                                                                      only N callers of a lock join the
+                                                                                      server's queue
+    go                        requests the lock                                     `held TOKEN` when the work begins
+    lock LOCK, lock LOCK      nests the locks inside the work, in this order; then  `inner OUTCOME`
+      then LOCK...              releases them
+    guard WORD...             runs a guarded command inside the work                `guarded OUTCOME`
+    done                      ends the work
+    exit                      ends the program from inside the work
+                              notices in the work that the lock is lost, and ends   `stopped`
+                                the work
+                              has returned from the package; exits, unless it has   `result OUTCOME`
+                                read `close`
+    acquire LOCK              locks by hand, outside the work                       `acquired OUTCOME`
+    release                   releases the latest lock of `acquire`                 `released OUTCOME`
+    crowd NAME=VALUE...       runs a crowd, before `go` or beside the work          `crowd ok=N taken=N lost=N
+                                                                                      cancelled=N error=N`
+    close                     closes the package's object, and stays until its      `closed`, before or after `result`
+                                input ends
+
+`OUTCOME` is `ok` or a failure: `lost`, `taken`, `quarantine`, `deadlock`, `nested` or `error`. A failure's message
+follows on the same line. A release that continues in the background counts as `ok`.
+
+A crowd is a group of concurrent callers of one `Locks` or `Client`. They use the default options. The text of their
+first `error` goes to stderr.
+
+    NAME                        MEANING
+    callers=, turns=            Each of the callers requests a lock this many times.
+    key=                        The key. `#` stands for the caller's number.
+    log=LIST                    Each holder sends a guarded `RPUSH LIST TOKEN`.
+    cancel=MS                   Each request is cancelled in the language's usual way, after a random time of up to MS.
+    nested=1                    The callers are nested in the work of `go`.
+"""
 
 import queue
 import signal

@@ -1,4 +1,44 @@
-"""Plays the server, the caller and the clock to a puppet."""
+"""Plays the server, the caller and the clock to a puppet.
+
+A puppet reads one order from each line of its input, and exits at the end of the input. All times are whole
+milliseconds.
+
+    ORDER                       THE PUPPET
+    open                        Drops the earlier client, and makes a new one. After `open deaf`, each `SUBSCRIBE` gets
+                                  `NOPERM`.
+    ask ttl=3000 ...            Requests the lock `seat:42`. Further options are `wait`, `at_least`, `at_most` and
+                                  `cooldown`. The previous request has always ended.
+    cancel                      Cancels the wait.
+    release                     Releases the hold, which may be lost.
+    close                       Begins to close the package's client.
+    reply CONNECTION TEXT       Answers the oldest unanswered `send` of the connection. `TEXT` is `nil`, a number, or an
+                                  error such as `LOADING not yet`.
+    break CONNECTION            Closes the connection from the server's side.
+    notify CHANNEL OWNER        Delivers the message, if the package has subscribed to the channel. For the next waiter,
+                                  `OWNER` ends with `+next`.
+    advance TIME                Lets this much time pass, and runs the timers. It stops early if an event occurs.
+    jump TIME                   Moves the clock of the leases, but runs no timer, as in a suspended machine. Timers may
+                                  then be late by `TIME`.
+
+After each order, the puppet lets the package run until it has nothing to do. It prints one line for each event, such as
+`1500 granted 7`. The first number is the time on the package's lease clock. The last line is always `done`.
+
+    EVENT                       MEANING
+    send CONNECTION WORDS       The package has sent `LOCK.ACQUIRE`, `LOCK.EXTEND` or `LOCK.RELEASE`. `WORDS` is the
+                                  whole command.
+    closed CONNECTION           The package has closed the connection, so its commands need no reply.
+    granted TOKEN               The caller has the lock.
+    failed TEXT                 The request has ended with this error, also after `cancel`.
+    lost                        The work has heard of a loss.
+    released ok, released       The release has returned.
+      lost, released error
+      TEXT
+    log TEXT                    The package has logged a warning or an error. `TEXT` is one line, with all fields.
+    done                        The puppet awaits the next order.
+
+Connections open at once, and each has a new number. The puppet itself answers all other commands, such as `HELLO`,
+`PING` and `SUBSCRIBE`. The runner ignores lines that do not begin with a digit.
+"""
 
 import math
 import subprocess
