@@ -31,7 +31,7 @@ const SERVERS: [&str; 3] = ["M", "R1", "R2"];
 fn quotations() -> Vec<String> {
     let page = fs::read_to_string(PAGE).expect("the page exists");
     let lists = page.split(":*\n\n").skip(1).filter_map(|rest| rest.split("\n\n").next());
-    lists.map(|list| list.replace("**", "")).collect()
+    lists.map(|list| list.trim_end().replace("**", "")).collect()
 }
 
 /// Returns a story as the page lists it. The opening is one step, and so is a question with its
