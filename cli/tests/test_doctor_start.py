@@ -11,7 +11,7 @@ from doctor_report import GOOD, NO_TITLE, faults, report
 from servers import MODULE, ROOT, eventually
 from site_under_test import Site
 
-LINE = f'loadmodule "{MODULE}"'
+LINE = f"loadmodule {MODULE}"
 
 
 def verdict(site: Site) -> Any:
@@ -66,7 +66,7 @@ def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
     (site.folder / "more.conf").write_text(LINE)
     (site.folder / "link.so").symlink_to(MODULE)
     (site.folder / "a b").mkdir()
-    site.shell(f"head -c 100000 '{MODULE}' >cut.so && chmod +x cut.so")
+    site.shell(f"head -c 100000 {MODULE} >cut.so && chmod +x cut.so")
     shutil.copyfile(MODULE, site.folder / "a b/libredis_lock.so")
     replace(site, LINE, lines.replace("HERE", str(site.folder)))
     found = verdict(site)

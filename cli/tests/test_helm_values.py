@@ -21,7 +21,7 @@ CHARTS = ["bitnami", "valkey"]
 def server_lines(chart: str) -> list[str]:
     values = (ROOT / f"packaging/{chart}-values.yml").read_text()
     [block] = re.findall(r"^(?:commonConfiguration|valkeyConfig): \|-\n((?:  .*\n)+)", values, re.MULTILINE)
-    return textwrap.dedent(block).replace("/redis-lock/libredis_lock.so", f'"{MODULE}"').splitlines()
+    return textwrap.dedent(block).replace("/redis-lock/libredis_lock.so", MODULE).splitlines()
 
 
 class Release:

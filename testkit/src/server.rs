@@ -2,7 +2,7 @@
 //!
 //! Dropping a [`Server`] kills the process, and prints the server log after a panic.
 
-use super::config::{Kind, absolute};
+use super::config::{Kind, loadable};
 use super::eventually::{is_under_valgrind, within};
 use super::{Client, Config, Process, Version, eventually, pauses, until};
 use std::fs::{self, File};
@@ -91,7 +91,7 @@ impl Server {
     /// Replaces the module of a server that has ended.
     pub fn install(&mut self, module: &Path) {
         assert!(self.process.is_none(), "CONFIG REWRITE would bring the old module back");
-        let module = absolute(module);
+        let module = loadable(module);
         let old = self.config.module.replace(module.clone()).expect("a server with a module");
         let conf = fs::read_to_string(self.conf_path()).expect("our own file");
         let conf = conf.replace(&old.display().to_string(), &module.display().to_string());

@@ -94,7 +94,7 @@ fn the_commands_that_install_can_be_repeated() {
 fn a_server_starts_with_the_example_of_redis_conf() {
     let example = fs::read_to_string(Path::new(ROOT).join("redis.conf")).expect("text");
     let line = example.lines().find(|line| line.starts_with("loadmodule ")).expect("loadmodule");
-    let built = format!("loadmodule \"{}\"", module().display());
+    let built = format!("loadmodule {}", module().display());
     let folder = tempfile::tempdir().expect("a folder");
     assert_locks(&example.replace(line, &built), folder.path());
 }

@@ -52,7 +52,7 @@ fn the_server_logs_the_messages_that_install_explains() {
     let not_executable = folder.path().join("module.so");
     fs::write(&not_executable, "").expect("our own file");
     fs::set_permissions(&not_executable, Permissions::from_mode(0o644)).expect("our own file");
-    let load = format!("loadmodule \"{}\"", module().display());
+    let load = format!("loadmodule {}", module().display());
     let logs = [
         log_with(&[&load, &load]),
         log_with(&[&load, "redislock.max-ttl 1000"]),

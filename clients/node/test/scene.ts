@@ -122,7 +122,7 @@ export class Scene {
   }
 
   server(...settings: string[]): Promise<Server> {
-    return this.bareServer(`loadmodule "${MODULE}"`, 'save ""', ...settings);
+    return this.bareServer(`loadmodule ${MODULE}`, 'save ""', ...settings);
   }
 
   async locks(target: Target, options?: Options): Promise<Locks> {

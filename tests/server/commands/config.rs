@@ -78,7 +78,7 @@ fn without_module() -> Transcript {
 #[test]
 fn a_failed_load_does_no_harm() {
     let mut at = without_module();
-    let path = format!("\"{}\"", module().display());
+    let path = module().display().to_string();
     at.check(&format!(
         "
         SET redislock.key x
@@ -99,7 +99,7 @@ fn a_failed_load_does_no_harm() {
 
 #[test]
 fn a_loaded_module_can_neither_be_unloaded_nor_loaded_again() {
-    let path = format!("\"{}\"", module().display());
+    let path = module().display().to_string();
     check_with(
         &["enable-module-command yes"],
         &format!(
@@ -123,7 +123,7 @@ fn a_server_that_loads_the_module_twice_logs_which_lines_to_remove() {
     let module = module().display().to_string();
     let conf = server.conf_path();
     let included = server.directory().join("modules.conf");
-    fs::write(&included, format!("loadmodule \"{module}\"\n")).expect("our own file");
+    fs::write(&included, format!("loadmodule {module}\n")).expect("our own file");
     server.configure(&[&format!("include {}", included.display())]);
     assert_eq!(server.start_without_module_or_end(), None);
     server.client().say("CONFIG REWRITE");

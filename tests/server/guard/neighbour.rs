@@ -1,16 +1,15 @@
 //! Loads the module in `neighbour.c`.
 
 use crate::support::compile;
+use crate::support::config::loadable;
 use std::sync::LazyLock;
 
 /// Returns the line of redis.conf that loads the neighbour.
 pub fn neighbour() -> &'static str {
     static LINE: LazyLock<String> = LazyLock::new(|| {
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-        format!(
-            "loadmodule {}",
-            compile("tests/server/guard/neighbour.c", &directory.keep()).display()
-        )
+        let module = compile("tests/server/guard/neighbour.c", &directory.keep());
+        format!("loadmodule {}", loadable(&module).display())
     });
     &LINE
 }
