@@ -35,6 +35,7 @@ COPY --from=files /files/bin/redis-lock /usr/local/bin/
 COPY --from=files /files/lib/redis/modules/libredis_lock.so /usr/local/lib/redis-lock/
 COPY --from=files /files/share/redis-lock/monitoring /usr/local/share/redis-lock/monitoring
 COPY --from=files /files/share/redis-lock/redis.conf /usr/local/etc/redis/
+COPY packaging/entrypoint /usr/local/bin/redis-lock-entrypoint
 # The official entrypoint passes --loadmodule for each file in /usr/local/lib/redis/modules. After CONFIG REWRITE, the next
 # start would load these modules twice, and fail. So they move to another folder, and redis.conf loads them.
 # In a container, the server listens on all addresses. Docker decides which ports are reachable.
@@ -45,9 +46,9 @@ RUN conf=/usr/local/etc/redis/redis.conf \
       [ -e "$module" ] || continue; \
       mv "$module" /usr/local/lib/redis/ && echo "loadmodule /usr/local/lib/redis/${module##*/}" >>"$conf"; \
     done \
+ && chmod 755 /usr/local/bin/redis-lock-entrypoint \
  && chown -R redis:redis /usr/local/etc/redis
-COPY packaging/entrypoint /usr/local/bin/redis-lock-entrypoint
 # Redis 8.0's image declares this volume, and newer ones do not. Without it, Compose would drop the data in an upgrade.
 VOLUME /data
 ENTRYPOINT ["redis-lock-entrypoint"]
-CMD ["redis-server", "/usr/local/etc/redis/redis.conf"]
+CMD ["redis-server"]
