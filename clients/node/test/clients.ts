@@ -24,6 +24,7 @@ export function ignore(): void {}
 /** Connects with the settings that the README asks for. Loads only that library, so that workers start faster. */
 export async function connect(library: Library, target: Target): Promise<{ client: RedisClient; close: () => void }> {
   const { port, others = [], kind, db, ca, timeout, ...common } = target;
+  const login = { username: target.username, password: target.password };
   const nodes = [port, ...others].map((port) => ({ host, port }));
   if (library === 'ioredis') {
     const { Cluster, Redis } = await import('ioredis');
@@ -31,7 +32,7 @@ export async function connect(library: Library, target: Target): Promise<{ clien
     const options = { tls: ca ? { ca } : undefined, ...(timeout && { connectTimeout: timeout, commandTimeout: timeout }) };
     const client =
       kind === 'cluster'
-        ? new Cluster(nodes, { ...common, enableAutoPipelining: true, redisOptions: options })
+        ? new Cluster(nodes, { ...common, enableAutoPipelining: true, redisOptions: { ...options, ...login } })
         : new Redis({ ...place, ...common, ...options, db });
     client.on('error', ignore);
     return { client, close: () => client.disconnect() };
@@ -39,14 +40,14 @@ export async function connect(library: Library, target: Target): Promise<{ clien
   const { createClient, createCluster, createSentinel } = await import('redis');
   const socket = { connectTimeout: timeout, ...(ca && { ca, tls: true as const }) };
   const limits = { pingInterval: 1000, socket: { socketTimeout: timeout ?? 3000 } };
-  const defaults = { ...limits, socket: { ...limits.socket, ...socket } };
+  const defaults = { ...limits, ...login, socket: { ...limits.socket, ...socket } };
   const commands = timeout ? { commandOptions: { timeout } } : {};
   const rootNodes = nodes.map((socket) => ({ socket }));
   const sentinels = { sentinelRootNodes: nodes, sentinelClientOptions: limits };
   const client = {
     single: () => createClient({ ...common, ...commands, database: db, socket: { host, port, ...socket } }),
     cluster: () => createCluster({ ...common, rootNodes, defaults, minimizeConnections: true }),
-    sentinel: () => createSentinel({ name: 'main', ...sentinels, nodeClientOptions: { socket } }),
+    sentinel: () => createSentinel({ name: 'main', ...sentinels, nodeClientOptions: { ...login, socket } }),
   }[kind ?? 'single']();
   client.on('error', ignore);
   await client.connect();

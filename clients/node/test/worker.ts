@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Hold, Locks, type Options } from 'redis-lock-client';
 import { connect, ignore, type Library, type Target } from './clients';
 
@@ -48,18 +49,54 @@ async function crowd(locks: Locks, { callers, turns = '1', key = '', log, cancel
   console.log('crowd', Object.entries(counts).map((entry) => entry.join('=')).join(' '));
 }
 
+async function call(locks: Locks, fields: Fields): Promise<void> {
+  const say = (text: string) => console.log(`call ${fields.id} ${Date.now()} ${text}`);
+  const signal = fields.cancel ? AbortSignal.timeout(Number(fields.cancel)) : undefined;
+  say('asks');
+  const result = locks.using(keysOf(fields), { ...optionsOf(fields), signal }, async (signal, token) => {
+    say(`held ${token}`);
+    await sleep(number(fields.work), undefined, { signal }).catch(ignore);
+    say('done');
+  });
+  const isCancelled = await result.then(() => false, (error) => error === signal?.reason);
+  say(`result ${isCancelled ? 'cancelled' : await outcome(result)}`);
+}
+
+/** Runs the step for each number below `count`, 32 at a time. */
+async function forEach(count: number, step: (index: number) => Promise<unknown>): Promise<void> {
+  let next = 0;
+  await Promise.all(Array.from({ length: 32 }, async () => {
+    while (next < count) await step(next++);
+  }));
+}
+
+async function keep(locks: Locks, fields: Fields, kept: Hold[]): Promise<void> {
+  const taking = forEach(Number(fields.count), async (index) => {
+    const keys = keysOf(fields).map((key) => key.replaceAll('#', String(index)));
+    kept.push(await locks.acquire(keys, optionsOf(fields)));
+  });
+  console.log('kept', await outcome(taking));
+}
+
+async function drop(kept: Hold[]): Promise<void> {
+  let lost = 0;
+  await forEach(kept.length, (index) => (kept[index] as Hold).release().catch(() => lost++));
+  console.log(`dropped lost=${lost}`);
+}
+
 async function main(): Promise<void> {
   const given = fieldsOf(process.argv.slice(3));
-  const { setup, ports = '' } = given;
+  const { setup, ports = '', user: username, password } = given;
   const [key = ''] = keysOf(given);
   const [port = 0, ...others] = ports.split(',').map(Number);
   const kind = setup === 'single' ? undefined : (setup as Target['kind']);
   const ca = given.tls && readFileSync(given.tls, 'utf8');
-  const target = { port, others, kind, ca, timeout: number(given.connect_timeout) };
+  const target = { port, others, kind, ca, timeout: number(given.connect_timeout), username, password };
   const { client, close } = await connect(process.argv[2] as Library, target);
   const locks = new Locks(client);
   const forWork: string[][] = [];
   const byHand: Hold[] = [];
+  const kept: Hold[] = [];
   const input = createInterface(process.stdin);
   let staysOpen = false;
 
@@ -97,6 +134,9 @@ async function main(): Promise<void> {
     if (line === 'go') void go();
     else if (words[0] === 'acquire') void acquire(fieldsOf(words.slice(1)));
     else if (line === 'release') void release();
+    else if (words[0] === 'call') void call(locks, fieldsOf(words.slice(1)));
+    else if (words[0] === 'keep') void keep(locks, fieldsOf(words.slice(1)), kept);
+    else if (line === 'drop') void drop(kept.splice(0));
     else if (line === 'close') void locks.close().then(() => console.log('closed'));
     else if (words[0] === 'crowd' && !words.includes('nested=1')) void crowd(locks, fieldsOf(words.slice(1)));
     else forWork.push(words);
