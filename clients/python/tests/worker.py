@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import math
 import os
 import queue
 import random
@@ -24,6 +25,7 @@ PAUSE = 0.025
 TIMES = "ttl", "wait", "at_least", "at_most", "cooldown"
 arguments = dict(argument.split("=", 1) for argument in sys.argv[2:])
 lines: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
+kept: list[Any] = []
 closing = threading.Event()
 work_contexts: list[contextvars.Context] = []
 
@@ -66,6 +68,8 @@ def connect(library: Any) -> Any:
     if "connect_timeout" in arguments:
         timeout = int(arguments["connect_timeout"]) / 1000
         options.update(socket_connect_timeout=timeout, socket_timeout=timeout)
+    if "user" in arguments:
+        options.update(username=arguments["user"], password=arguments["password"])
     if arguments["setup"] == "sentinel":
         return library.Sentinel(nodes, **options).master_for("main")
     if arguments["setup"] == "cluster":
@@ -156,9 +160,71 @@ async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
     say("crowd", *(f"{kind}={count}" for kind, count in counts.items()))
 
 
-def read_lines(locks: Any, run: Any) -> None:
+def tell(given: dict[str, str], *words: object) -> None:
+    say("call", given["id"], time.time_ns() // 1_000_000, *words)
+
+
+def call(locks: Locks, words: list[str]) -> None:
+    given = dict(word.split("=") for word in words)
+    cancel_at = math.inf
+    if float(given.get("cancel", "inf")) < float(given.get("wait", "inf")):  # Nothing else cancels a thread's wait.
+        words = [*words, f"wait={given['cancel']}"]
+        cancel_at = time.monotonic() + int(given["cancel"]) / 1000
+    tell(given, "asks")
+    try:
+        with request(locks.lock, words) as hold:
+            tell(given, "held", hold.token)
+            cancel_at = math.inf
+            hold.wait_lost(int(given["work"]) / 1000)
+            tell(given, "done")
+    except Exception as error:
+        tell(given, "result", "cancelled" if time.monotonic() >= cancel_at else KINDS.get(type(error), "error"), error)
+    else:
+        tell(given, "result", "ok")
+
+
+async def call_async(locks: AsyncLocks, words: list[str]) -> None:
+    given = dict(word.split("=") for word in words)
+    tell(given, "asks")
+    if "cancel" in given and (task := asyncio.current_task()):
+        task.get_loop().call_later(int(given["cancel"]) / 1000, task.cancel)
+    try:
+        async with request(locks.lock, words) as hold:
+            tell(given, "held", hold.token)
+            try:
+                await asyncio.sleep(int(given["work"]) / 1000)
+            finally:
+                tell(given, "done")
+    except asyncio.CancelledError:
+        tell(given, "result", "cancelled")
+    except Exception as error:
+        tell(given, "result", KINDS.get(type(error), "error"), error)
+    else:
+        tell(given, "result", "ok")
+
+
+def keep(locks: Any, words: list[str], settle: Any) -> None:
+    def take(number: int) -> None:
+        kept.append(settle(request(locks.acquire, [word.replace("#", str(number)) for word in words])))
+
+    count = int(dict(word.split("=") for word in words)["count"])
+    with report("kept"), ThreadPoolExecutor(32) as threads:
+        list(threads.map(take, range(count)))
+
+
+def drop(settle: Any) -> None:
+    with ThreadPoolExecutor(32) as threads:
+        releases = [threads.submit(lambda hold: settle(hold.release()), hold) for hold in kept]
+    kept.clear()
+    say(f"dropped lost={sum(release.exception() is not None for release in releases)}")
+
+
+def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch for each line.
+    def run(job: Any) -> Any:
+        return asyncio.run_coroutine_threadsafe(job, loop).result() if loop else asyncio.run(job)
+
     def settle(result: Any) -> Any:
-        return run(result) if isinstance(locks, AsyncLocks) else result
+        return run(result) if loop else result
 
     by_hand = []
     # Python cannot exit while a daemon thread reads from a buffered stream.
@@ -166,6 +232,14 @@ def read_lines(locks: Any, run: Any) -> None:
         for line in (text.decode().split() for text in stream):
             if line[0] == "crowd":
                 run(crowd(locks, dict(pair.split("=") for pair in line[1:])))
+            elif line[0] == "call" and loop:
+                asyncio.run_coroutine_threadsafe(call_async(locks, line[1:]), loop)
+            elif line[0] == "call":
+                threading.Thread(target=call, args=[locks, line[1:]], daemon=True).start()
+            elif line[0] == "keep":
+                keep(locks, line[1:], settle)
+            elif line[0] == "drop":
+                drop(settle)
             elif line[0] == "acquire":
                 with report("acquired"):
                     by_hand.append(settle(request(locks.acquire, line[1:])))
@@ -182,14 +256,14 @@ def read_lines(locks: Any, run: Any) -> None:
     lines.put(["exit"])
 
 
-def start(locks: Any, run: Any) -> None:
-    threading.Thread(target=read_lines, args=[locks, run], daemon=True).start()
+def start(locks: Any, loop: Any = None) -> None:
+    threading.Thread(target=read_lines, args=[locks, loop], daemon=True).start()
     say("ready")
 
 
 async def main_async() -> None:
     locks, loop = AsyncLocks(connect(redis.asyncio)), asyncio.get_running_loop()
-    start(locks, lambda job: asyncio.run_coroutine_threadsafe(job, loop).result())
+    start(locks, loop)
     while next_line() != ["go"]:
         await asyncio.sleep(PAUSE)
     await work_async(locks)
@@ -200,7 +274,7 @@ async def main_async() -> None:
 if sys.argv[1] == "asyncio":
     asyncio.run(main_async())
 else:
-    start(blocking := Locks(connect(redis)), asyncio.run)
+    start(blocking := Locks(connect(redis)))
     if lines.get() == ["go"]:
         work(blocking)
     while closing.is_set():
