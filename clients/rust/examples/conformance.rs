@@ -1,13 +1,17 @@
 //! The worker of `clients/conformance/README.md`.
 
-use redis::sentinel::{SentinelClient, SentinelServerType};
-use redis_lock_client::{Client, Error, ErrorKind, Hold, Lock};
-use std::time::Duration;
+use redis::sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType};
+use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 
 type Failure = Box<dyn std::error::Error>;
+
+const BY_HAND: [&str; 4] = ["acquire", "release", "keep", "drop"];
+/// How many locks `keep` and `drop` handle at a time.
+const BATCH: usize = 32;
 
 struct Stderr;
 
@@ -32,6 +36,19 @@ impl Drop for StopReporter {
             println!("stopped");
         }
     }
+}
+
+/// Reports the end of a call's work, also if `run` drops the work.
+struct DoneReporter<'a>(&'a str);
+
+impl Drop for DoneReporter<'_> {
+    fn drop(&mut self) {
+        report(self.0, "done");
+    }
+}
+
+fn report(call: &str, event: &str) {
+    println!("call {call} {} {event}", UNIX_EPOCH.elapsed().unwrap_or_default().as_millis());
 }
 
 fn value<'a>(line: &'a str, name: &str) -> Option<&'a str> {
@@ -83,13 +100,57 @@ async fn nest(outer: &Hold, chain: &[&str]) -> Result<(), Error> {
     lock.run(async |inner| Box::pin(nest(&inner, rest)).await).await
 }
 
-/// Obeys `acquire` and `release`.
+async fn call(locks: Client, line: String) {
+    let id = value(&line, "id").unwrap_or_default();
+    let time = |name| number(&line, name).map(Duration::from_millis);
+    let work = async |hold: Hold| {
+        report(id, &format!("held {}", hold.token()));
+        let _reporter = DoneReporter(id);
+        tokio::time::sleep(time("work").unwrap_or_default()).await;
+        Ok(())
+    };
+    let lock = with_options(locks.locks(keys(&line)), &line);
+    report(id, "asks");
+    let result =
+        tokio::time::timeout(time("cancel").unwrap_or(Duration::MAX), lock.run(work)).await;
+    report(id, &format!("result {}", result.map_or("cancelled".to_owned(), outcome)));
+}
+
+async fn keep(locks: &Client, line: &str, kept: &mut Vec<Guard>) -> Result<(), Error> {
+    let acquire = |at: &u64| {
+        let keys = keys(line).map(|key| key.replace('#', &at.to_string()));
+        with_options(locks.locks(keys), line).acquire()
+    };
+    for batch in Vec::from_iter(0..number(line, "count").unwrap_or(1)).chunks(BATCH) {
+        for guard in JoinSet::from_iter(batch.iter().map(acquire)).join_all().await {
+            kept.push(guard?);
+        }
+    }
+    Ok(())
+}
+
+/// Returns how many of the locks were lost.
+async fn release_all(kept: &mut Vec<Guard>) -> usize {
+    let mut errors = Vec::new();
+    while !kept.is_empty() {
+        let batch: JoinSet<_> = kept.drain(..BATCH.min(kept.len())).map(Guard::release).collect();
+        errors.extend(batch.join_all().await.into_iter().filter_map(Result::err));
+    }
+    errors.iter().filter(|error| error.kind() == ErrorKind::Lost).count()
+}
+
+/// Obeys `acquire`, `release`, `keep` and `drop`.
 async fn lock_by_hand(locks: Client, mut lines: UnboundedReceiver<String>) {
     let mut guards = Vec::new();
+    let mut kept = Vec::new();
     while let Some(line) = lines.recv().await {
         if line.starts_with("acquire") {
             let result = with_options(locks.locks(keys(&line)), &line).acquire().await;
             println!("acquired {}", outcome(result.map(|guard| guards.push(guard))));
+        } else if line.starts_with("keep") {
+            println!("kept {}", outcome(keep(&locks, &line, &mut kept).await));
+        } else if line == "drop" {
+            println!("dropped lost={}", release_all(&mut kept).await);
         } else if let Some(guard) = guards.pop() {
             let start = tokio::time::Instant::now();
             // Unlike `run`, `release` reports that it goes on in the background.
@@ -157,10 +218,17 @@ async fn crowd(lock: impl Fn(String) -> Lock, line: String) {
 
 fn client(arguments: &str) -> Result<Client, Failure> {
     let ports = value(arguments, "ports").ok_or("no ports")?.split(',');
-    let mut urls: Vec<_> = ports.map(|port| format!("redis://127.0.0.1:{port}")).collect();
+    let login = value(arguments, "user").zip(value(arguments, "password"));
+    let login = login.map(|(user, password)| format!("{user}:{password}@")).unwrap_or_default();
+    let mut urls =
+        Vec::from_iter(ports.clone().map(|port| format!("redis://{login}127.0.0.1:{port}")));
     let client = match (value(arguments, "setup"), value(arguments, "tls")) {
         (Some("sentinel"), _) => {
-            Client::sentinel(SentinelClient::build(urls, "main", None, SentinelServerType::Master)?)
+            let sentinels = ports.map(|port| format!("redis://127.0.0.1:{port}")).collect();
+            let login = redis_lock_client::parse_url(&urls[0])?.redis_settings().clone();
+            let nodes = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
+            let master = SentinelServerType::Master;
+            Client::sentinel(SentinelClient::build(sentinels, "main", Some(nodes), master)?)
         }
         (Some("cluster"), _) => Client::cluster(urls)?,
         (_, Some(authority)) => open_with_tls(&urls[0], authority)?,
@@ -232,7 +300,10 @@ async fn main() -> Result<(), Failure> {
                     let locks = locks.clone();
                     tokio::spawn(crowd(move |key| locks.lock(key), line.to_owned()));
                 }
-                Some(line) if line.starts_with("acquire") || line == "release" => {
+                Some(line) if line.starts_with("call") => {
+                    tokio::spawn(call(locks.clone(), line.to_owned()));
+                }
+                Some(line) if BY_HAND.iter().any(|word| line.starts_with(word)) => {
                     _ = by_hand.send(line.to_owned());
                 }
                 Some(line) => _ = to_work.send(line.to_owned()),
