@@ -11,6 +11,7 @@ ROUNDING = 3
 SOON = 350  # includes the 250 ms that a package may pause before it replaces a connection
 SECOND = 1000 + SOON
 PATIENCE = 6000  # after which a package has repeated a command that has no reply
+OVERTIME = 4000  # by which no wait exceeds its limit
 TEMPORARY = (BROKEN, "LOADING", "MISCONF", "NOREPLICAS", "UNBLOCKED")
 
 RULES: list[Callable[[History], None]] = []
@@ -93,8 +94,31 @@ def only_a_lasting_error_ends_a_wait_early(history: History) -> None:
 def a_wait_ends_at_its_limit(history: History) -> None:
     answer = history.first("granted", "failed")
     assert answer.time <= after(history, history.first("cancel", "close").time, SECOND)
-    if history.terms.wait:
-        assert answer.time <= after(history, 0, history.terms.wait + 2 * SECOND)
+    # A wait of 0 has no time of its own, so its only request gets more.
+    assert answer.time <= after(history, 0, history.terms.wait + 2 * SECOND if history.terms.wait else OVERTIME)
+
+
+@rule
+def a_cancellation_reaches_the_caller(history: History) -> None:
+    if history.wait_end.kind == "cancel":
+        assert history.has("failed")
+
+
+@rule
+def a_prompt_grant_is_used_after_the_limit_too(history: History) -> None:
+    gives_up = min([history.wait_end, *(each.sent for each in history.sent("RELEASE"))])
+    for last in history.sent("ACQUIRE")[-1:]:
+        if last.says_yes and is_prompt(last) and last.answered < gives_up and not history.has("jump"):
+            assert history.wait_end.kind != "failed", last.sent
+
+
+@rule
+def errors_slow_a_waiter_down(history: History) -> None:
+    requests = history.sent("ACQUIRE")
+    for series in (requests[start : start + 20] for start in range(len(requests) - 19)):
+        # WRONGTYPE does not count, because only polling shows when a lock of SET NX ends.
+        if all(each.reply in TEMPORARY for each in series) and history.terms.first_lease >= 3000:
+            assert series[-1].sent.time - series[0].sent.time >= 2000, series[0].sent
 
 
 @rule
@@ -174,6 +198,14 @@ def a_block_has_a_connection_of_its_own(history: History) -> None:
         if other.connection == block.connection:
             assert other.block, other.sent
             assert not block.sent < other.sent < block.answered, other.sent
+
+
+@rule
+def an_idle_blocker_is_not_used(history: History) -> None:
+    used: dict[str, float] = {}
+    for block in history.blocks:
+        assert block.sent.time <= after(history, used.get(block.connection, math.inf), 3000 + SOON), block.sent
+        used[block.connection] = block.answered.time
 
 
 @rule
@@ -295,6 +327,13 @@ def a_release_is_repeated_until_the_lease_ends(history: History) -> None:
         last = releases[-1]
         limit = min(after(history, last.answered.time, SECOND), after(history, last.sent.time, PATIENCE))
         assert limit >= end, last.sent
+
+
+@rule
+def a_lasting_error_ends_a_release(history: History) -> None:
+    for release, following in itertools.pairwise(history.sent("RELEASE")):
+        if release.reply == "NOPERM" and is_prompt(release) and not history.has("close"):
+            assert following.words != release.words or following.sent < release.answered, following.sent
 
 
 @rule
