@@ -22,6 +22,7 @@ import java.net.ServerSocket;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
@@ -141,11 +142,23 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
-    void anAddressThatLettuceWouldMisreadIsRefused() {
-        String host = "127.0.0.1:" + server.port;
-        for (String rest : List.of("/1?db=2", "?db=two", "?db=1&db=2", "?username=app", "?password=x", "," + host)) {
-            assertThrows(IllegalArgumentException.class, () -> Locks.connect("redis://" + host + rest), rest);
+    void anAddressThatLettuceMisreadsLocksWithAWarning() throws Exception {
+        var databases = Map.of("/1?db=2", 2, "/0?database=2", 2, "?username=default", 0, "?password=hidden", 0);
+        for (String rest : databases.keySet()) {
+            long warnings = Log.count("the address of redis-lock");
+            Hold hold = closeLater(Locks.connect(server.uri() + rest)).acquire(rest);
+            server.redis().select(databases.get(rest));
+            assertEquals(hold.token(), server.holder(rest, "token"));
+            assertEquals(warnings + 1, Log.count("the address of redis-lock"), rest);
         }
+        Addresses.parse("redis://:hidden@127.0.0.1:1,127.0.0.1:2?db=hidden");
+        assertEquals(1, Log.count("has several hosts"));
+        assertEquals(0, Log.count("hidden"));
+    }
+
+    @Test
+    void anAddressHasTheSyntaxOfLettuce() {
+        String host = "127.0.0.1:" + server.port;
         for (String scheme : List.of("redis+sentinel", "redis+cluster", "redis+majority", "unix")) {
             assertThrows(IllegalArgumentException.class, () -> Locks.connect(scheme + "://" + host + "/2"), scheme);
         }
