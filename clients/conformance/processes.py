@@ -10,6 +10,7 @@ The protocol of a worker follows. "The work" is the code that runs while the loc
     tls=PATH                    use TLS, and trust the CA in this PEM file; the certificate is for 127.0.0.1 and
                                   localhost, and the client needs none
     connect_timeout=MS          the time that the user's client allows for opening a connection, and for its commands
+    user=NAME password=TEXT     the login for the servers; the sentinels need none
     LOCK                        the lock for `go`
 
 A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options can follow: `ttl=`, `wait=`, `at_least=`,
@@ -33,6 +34,10 @@ A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options c
     release                   releases the latest lock of `acquire`                 `released OUTCOME`
     crowd NAME=VALUE...       runs a crowd, before `go` or beside the work          `crowd ok=N taken=N lost=N
                                                                                       cancelled=N error=N`
+    call id=N work=MS LOCK    starts one caller, and reads on at once               the lines of a call
+    keep count=N LOCK         takes N locks by hand, 32 at a time; `#` in the key   `kept OUTCOME`, with the first
+                                stands for the lock's number                          failure
+    drop                      releases the locks of `keep`, 32 at a time            `dropped lost=N`
     close                     closes the package's object, and stays until its      `closed`, before or after `result`
                                 input ends
 
@@ -48,6 +53,15 @@ first `error` goes to stderr.
     log=LIST                    Each holder sends a guarded `RPUSH LIST TOKEN`.
     cancel=MS                   Each request is cancelled in the language's usual way, after a random time of up to MS.
     nested=1                    The callers are nested in the work of `go`.
+
+A call uses the package's usual form, in which it releases the lock after the work. The work sleeps for `work=`, and
+ends early if the lock is lost. With `cancel=MS`, the call is cancelled after exactly that time. Work that has begun may
+ignore this. A call prints the following lines. TIME is the system's clock, in whole milliseconds since 1970.
+
+    call N TIME asks            just before it calls the package
+    call N TIME held TOKEN      as the first step of the work
+    call N TIME done            as the last step of the work, however the work ends
+    call N TIME result OUTCOME  when the package has returned; the outcome can also be `cancelled`
 """
 
 import queue

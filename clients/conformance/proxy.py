@@ -18,10 +18,19 @@ class Link:
 
     client: socket.socket
     server: socket.socket
-    sent: bytes = b""
+    sent: bytearray = field(default_factory=bytearray)
+    is_open: bool = True  # as far as its client knows
     is_cut: bool = False
     is_doomed: bool = False  # closes in place of its next reply
     used_at: float = field(default_factory=time.monotonic)
+    opened_at: float = field(default_factory=time.time)
+    replied_at: float = 0.0
+
+    def close(self) -> None:
+        self.is_cut = True
+        for end in self.client, self.server:
+            with suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
 
     def has_sent(self, pattern: bytes | None) -> bool:
         return pattern is not None and bool(re.search(pattern, self.sent, re.IGNORECASE))
@@ -49,7 +58,7 @@ def delayed(chunks: Iterator[bytes], delay_s: float) -> Iterator[bytes]:
 class Proxy:
     """Forwards to a port. A connection is slow or silent from the moment at which its client sends a pattern."""
 
-    def __init__(self, target: int, rewrite: Rewrite | None = None) -> None:
+    def __init__(self, target: int, rewrite: Rewrite | None = None, port: int = 0) -> None:
         self.rewrite = rewrite
         self.target = target  # the port for further connections
         self.opening_s = 0.0  # A new connection carries nothing for this time.
@@ -62,9 +71,20 @@ class Proxy:
         self.doomed = b""
         self.replies_to_lose = 0
         self.links: list[Link] = []
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self.listener.getsockname()[1]
+        self.port = port
+        self.listen()
+
+    def listen(self) -> None:
+        self.listener = socket.create_server(("127.0.0.1", self.port))
+        self.port = self.listener.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
+
+    def refuse(self) -> None:
+        """Closes all connections, and refuses new ones until `listen`."""
+        with self.listener:
+            self.listener.shutdown(socket.SHUT_RDWR)
+        time.sleep(0.1)  # The last accepted connection gets its link.
+        self.close_all()
 
     def _accept(self) -> None:
         with suppress(OSError):
@@ -115,6 +135,8 @@ class Proxy:
                     self.is_hurried.wait(self.delay_s)
                 if not link.is_cut:
                     sink.sendall(data)
+        if source is link.client:
+            link.is_open = False
         if not link.is_cut:
             link.is_cut = True
             with suppress(OSError):
@@ -131,10 +153,12 @@ class Proxy:
     def close(self, pattern: bytes) -> None:
         """Closes the connections that have sent the pattern. A reply that is late never arrives."""
         for link in self.working(pattern):
-            link.is_cut = True
-            for end in link.client, link.server:
-                with suppress(OSError):
-                    end.shutdown(socket.SHUT_RDWR)
+            link.close()
+
+    def close_all(self) -> None:
+        """Closes the silent connections too."""
+        for link in self.links:
+            link.close()
 
     def lose_replies(self, pattern: bytes, count: int) -> None:
         """The next commands with the pattern reach the server, but their connections close in place of the replies."""

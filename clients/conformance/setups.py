@@ -5,7 +5,7 @@ from pathlib import Path
 
 import redis
 from proxy import Proxy
-from servers import RESERVED, Server, eventually
+from servers import RESERVED, ROOT, Server, eventually
 from tls import TlsProxy
 
 HOST = "127.0.0.1"
@@ -18,6 +18,7 @@ class Single:
 
     name = "single"
     round_trip_s = 0.0
+    user = "default"  # of the workers
 
     def __init__(self, folder: Path, module: str | None, cleanup: ExitStack, program: str = "") -> None:
         self.folder, self.program, self.module, self.cleanup = folder, program, module, cleanup
@@ -42,6 +43,28 @@ class Single:
 
     def wait_until_ready(self) -> None:
         """Waits until the master of `k` takes requests."""
+
+    def restrict(self) -> None:
+        """Gives new workers the user of OPERATIONS.md, with the keys and the guarded commands of the scenarios."""
+        page = (ROOT / "docs/OPERATIONS.md").read_text().splitlines()
+        rules = [word for line in page if line.startswith("ACL SETUSER app") for word in line.split()[3:]]
+        rules += ["~*", "+rpush", "+incr"]
+        for server in self.data_servers():
+            if "redislock" not in server.call("ACL", "CAT") and "+@redislock" in rules:
+                rules.remove("+@redislock")
+                rules += [f"+{name}" for name in server.call("COMMAND LIST", "FILTERBY", "PATTERN", "lock.[a-z]*")]
+            server.call("ACL", "SETUSER", "app", *rules)
+        self.user = "app"
+        self.arguments.update(user="app", password="secret")
+
+    def denials(self) -> set[str]:
+        """Returns the commands and channels that the servers' ACL has refused."""
+        denied = {entry["object"] for server in self.data_servers() for entry in server.call("ACL", "LOG", 128)}
+        # The client libraries ignore this refusal, and Redis 7.0 accepts no rule for it.
+        return denied - {"client|setinfo"}
+
+    def data_servers(self) -> list[Server]:
+        return [server for server in self.started if not server.flags and server.process.poll() is None]
 
     def restart(self, *options: str) -> None:
         self.server.kill()
@@ -68,7 +91,7 @@ class Single:
 
 
 class Distant(Single):
-    """One server with TLS, behind a long round trip. Connections take seconds to open. The harness itself is near."""
+    """One server with TLS and an ACL, behind a long round trip. Connections open slowly. The harness is near."""
 
     name = "distant"
     round_trip_s = 0.15
@@ -83,6 +106,7 @@ class Distant(Single):
         self.open_slowly(2)
         self.ports = [self.network.port]
         self.arguments = {"setup": "single", "tls": self.folder / "ca.crt", "connect_timeout": CONNECT_TIMEOUT_MS}
+        self.restrict()
 
     def announce(self, port: int) -> None:
         """The workers keep their address. A proxy behind the end of TLS can read their commands."""
@@ -120,6 +144,15 @@ class Sentinel(Single):
         for replica in self.replicas:
             wait_for_link(replica)
 
+    def distance_replicas(self, round_trip_s: float) -> None:
+        """Lets the replicas follow through a proxy. A sentinel would undo that, but only after its long period."""
+        proxy = self.proxy()
+        proxy.round_trip_s = round_trip_s
+        for replica in self.replicas:
+            replica.call("REPLICAOF", HOST, proxy.port)
+        self.wait_for_replicas()
+        self.wait_until_ready()
+
     def wait_until_ready(self) -> None:
         eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "probe", "harness", 60_000))
         self.server.call("LOCK.RELEASE", "probe", "harness")
@@ -139,6 +172,31 @@ class Sentinel(Single):
 
         self.masters = eventually("a replica is promoted", promoted)
         (self.server,) = self.masters
+        self.wait_until_ready()
+
+    def hand_over(self) -> None:
+        """Makes the planned failover of FAILOVER.md. The old master becomes a replica."""
+        old = self.server
+
+        def are_level() -> bool:
+            _, offset, replicas = old.call("ROLE")
+            return [int(replica[2]) for replica in replicas] == [offset, offset]
+
+        def named() -> list[Server]:
+            port = int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
+            return [replica for replica in self.replicas if replica.port == port]
+
+        old.call("CONFIG", "SET", "repl-ping-replica-period", 1_000_000)
+        old.call("CLIENT", "PAUSE", 120_000, "WRITE")
+        eventually("the replicas have all writes", are_level)
+        eventually("the failover begins", lambda: succeeds(self.sentinel, "SENTINEL", "FAILOVER", "main"))
+        self.masters = eventually("the sentinel names a replica", named)
+        (self.server,) = self.masters
+        self.replicas[self.replicas.index(self.server)] = old
+        old.call("REPLICAOF", HOST, self.server.port)
+        for kind in "normal", "pubsub":
+            old.call("CLIENT", "KILL", "TYPE", kind)
+        old.call("CLIENT", "UNPAUSE")
         self.wait_until_ready()
 
     def begin_promotion(self) -> None:

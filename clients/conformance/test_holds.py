@@ -66,7 +66,7 @@ def test_expired(scene: Scene) -> None:
 def test_lost_lock_keeps_its_cooldown(scene: Scene) -> None:
     worker = scene.worker()
     acquire(worker, ttl=EXPIRING, cooldown=LONG)
-    scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
+    scene.server.call("ACL", "SETUSER", scene.setup.user, "-lock.extend", "-lock.mextend")
     eventually("the lease expires", lambda: scene.server.call("LOCK.FENCE", "k") is None)
     release(worker, "lost")
     time.sleep(0.3)  # A release could run in the background.
@@ -76,7 +76,7 @@ def test_lost_lock_keeps_its_cooldown(scene: Scene) -> None:
 @pytest.mark.setups("single", "distant")
 @pytest.mark.parametrize("command", [f"LOCK.ACQUIRE k other {LONG}", "SET k text"], ids=["taken", "overwritten"])
 def test_release_finds_an_unheard_loss(scene: Scene, command: str) -> None:
-    scene.server.call("ACL", "SETUSER", "default", "resetchannels")
+    scene.server.call("ACL", "SETUSER", scene.setup.user, "resetchannels")
     worker = scene.holder()
     time.sleep(0.3)  # A package may check a new lock once.
     scene.server.call("DEL", "k")
@@ -214,7 +214,7 @@ def test_unconfirmed_release(scene: Scene, is_demoted: bool) -> None:
 
 def test_loss_says_why(scene: Scene) -> None:
     worker = scene.holder(ttl=EXPIRING)
-    scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
+    scene.server.call("ACL", "SETUSER", scene.setup.user, "-lock.extend", "-lock.mextend")
     eventually("the failure is logged", lambda: "no permissions" in scene.log.read_text())
     assert "no permissions" in expect_loss(worker)
 

@@ -33,7 +33,7 @@ def test_release_outlasts_an_outage(scene: Scene) -> None:
 def test_refused_release_is_logged_once(scene: Scene) -> None:
     worker = scene.worker()
     acquire(worker, key=KEY)
-    scene.server.call("ACL", "SETUSER", "default", "-lock.release", "-lock.mrelease")
+    scene.server.call("ACL", "SETUSER", scene.setup.user, "-lock.release", "-lock.mrelease")
     release(worker, "")
     eventually("the failure is logged", lambda: scene.logged(KEY, RELEASE))
     time.sleep(1.5)  # A repeat fails too.
@@ -62,7 +62,7 @@ def test_quarantine_is_logged_once(scene: Scene) -> None:
 def test_failing_extension_is_logged_once(scene: Scene) -> None:
     worker = scene.holder()
     owner = scene.hold()["owner"]
-    scene.server.call("ACL", "SETUSER", "default", "-lock.extend", "-lock.mextend")
+    scene.server.call("ACL", "SETUSER", scene.setup.user, "-lock.extend", "-lock.mextend")
 
     def has_failed_often() -> bool:
         scene.notify(owner)

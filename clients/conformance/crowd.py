@@ -1,0 +1,81 @@
+"""Callers in several workers, and what became of each. All times are seconds on the system's clock."""
+
+import time
+from dataclasses import dataclass, field
+
+from processes import Process
+from scene import pairs
+from servers import PATIENCE_S
+
+TICK_S = 0.05
+# The limit Time: a wait ends this soon after its limit.
+GRACE_S = 4.0
+
+
+@dataclass
+class Call:
+    """One `call` of a worker. Its owner contains its name."""
+
+    name: str
+    key: str
+    options: dict[str, int]
+    times: dict[str, float] = field(default_factory=dict)  # of the lines that it has printed
+    token: int = 0
+    outcome: str = ""
+
+    @property
+    def wait_end(self) -> float:
+        return self.times.get("held") or self.times["result"]
+
+    @property
+    def waited_s(self) -> float:
+        return self.wait_end - self.times["asks"]
+
+
+class Crowd:
+    """Starts calls, and reads their lines. Until all have ended, nobody else may read from the workers."""
+
+    def __init__(self, *workers: Process) -> None:
+        self.workers = workers
+        self.calls: list[Call] = []
+        self.stalls: list[tuple[float, float]] = []  # when the harness woke up, and how late
+
+    def call(self, worker: Process, key: str, work: int = 0, **options: int) -> Call:
+        number = len(self.calls)
+        call = Call(f"call{number}", key, {"work": work, **options})
+        self.calls.append(call)
+        worker.send(" ".join(["call", *pairs({"id": number, "name": call.name, "key": key, **call.options})]))
+        return call
+
+    def tick(self) -> None:
+        due = time.time() + TICK_S
+        time.sleep(TICK_S)
+        self.stalls.append((time.time(), time.time() - due))
+        for worker in self.workers:
+            while not worker.lines.empty():
+                number, at_ms, event, *rest = worker.read("call").split()
+                call = self.calls[int(number)]
+                call.times[event] = int(at_ms) / 1000
+                if event == "held":
+                    call.token = int(rest[0])
+                elif event == "result":
+                    call.outcome = " ".join(rest)
+
+    def pause(self, length_s: float) -> None:
+        for _ in range(round(length_s / TICK_S)):
+            self.tick()
+
+    def expect(self, event: str, *calls: Call) -> None:
+        end = time.time() + 2 * PATIENCE_S
+        while missing := [call for call in calls if event not in call.times]:
+            assert time.time() < end, f"{len(missing)} calls have not printed `{event}`, such as {missing[0]}"
+            self.tick()
+
+    def finish(self) -> None:
+        self.expect("result", *self.calls)
+
+    def is_late(self, call: Call, limit_s: float) -> bool:
+        """A worker is not at fault for the time in which the machine had no core even for the harness."""
+        excess_s = call.waited_s - limit_s - GRACE_S
+        start, end = call.times["asks"], call.wait_end
+        return excess_s > 0 and excess_s > sum(late for at, late in self.stalls if start < at and at - late < end)

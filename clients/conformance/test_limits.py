@@ -1,0 +1,142 @@
+"""The four limits, in conditions that a storm does not have: a first opening, a pause, and large numbers."""
+
+import os
+import time
+
+import pytest
+from crowd import Crowd
+from network import Network
+from scene import LONG, Scene, acquire, alone, expect_crowd, finish, start_crowd, urgent
+from servers import PATIENCE_S, eventually
+from setups import Sentinel
+
+# This many callers of a key join the server's queue.
+POSITIONS = 64
+LARGE = pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="needs a core for a minute")
+
+
+@pytest.mark.setups("single", "sentinel")  # The client of a cluster needs a reply before the package begins.
+@urgent()
+def test_first_opening_counts_once(scene: Scene) -> None:
+    timeout_s = 8
+    network = Network(scene.setup)
+    worker = scene.worker(connect_timeout=timeout_s * 1000)
+    network.master.silent_after = b""
+    network.master.close(b"")
+    crowd = Crowd(worker)
+    for number in range(2 * timeout_s):
+        crowd.call(worker, f"key:{number}", wait=200 * (number % 2))
+        crowd.pause(1)
+    crowd.finish()
+    opening_end = crowd.calls[0].times["asks"] + timeout_s
+    for call in crowd.calls:
+        assert call.outcome.startswith("error"), call
+        assert not crowd.is_late(call, max(0.2, opening_end - call.times["asks"])), call
+
+
+@pytest.mark.setups("single")
+def test_idle_blocker_is_closed(scene: Scene) -> None:
+    network = Network(scene.setup)
+    worker = scene.holder("held")
+    scene.take()
+    start_crowd(worker)
+
+    def has_blocked() -> bool:
+        for owner in scene.queue():
+            scene.notify(f"{owner}+next")
+        time.sleep(0.1)
+        return bool(network.open_blockers())
+
+    eventually("the waiter blocks", has_blocked)
+    scene.free()
+    expect_crowd(worker, 1)
+    eventually("the blocker is closed, although a lock is held", lambda: not network.open_blockers())
+    finish(worker)
+
+
+@pytest.mark.setups("single")
+def test_cancelled_waits_cost_no_connections(scene: Scene) -> None:
+    network = Network(scene.setup)
+    worker = scene.holder("held")
+    scene.take()
+    scene.settle()
+    crowd, before = Crowd(worker), len(network.links)
+    for _ in range(30):
+        crowd.call(worker, "k", cancel=200)
+        crowd.finish()
+        crowd.pause(0.1)
+    assert {call.outcome.split()[0] for call in crowd.calls} == {"cancelled"}
+    assert len(network.links) - before < 15
+
+
+@pytest.mark.setups("single")
+def test_local_queue(scene: Scene) -> None:
+    worker = scene.holder("outer")
+    scene.take()
+    crowd = Crowd(worker)
+    for _ in range(POSITIONS + 10):
+        crowd.call(worker, "k")
+    crowd.expect("asks", *crowd.calls)
+    scene.expect_waiters(POSITIONS)
+
+    leavers = [crowd.call(worker, "k", wait=0), crowd.call(worker, "k", wait=500), crowd.call(worker, "k", cancel=500)]
+    crowd.expect("result", *leavers)
+    for call, outcome in zip(leavers, ["taken", "taken", "cancelled"], strict=True):
+        assert call.outcome.startswith(outcome) or call.waited_s > 1, call  # A late reply can be reported as silence.
+
+    # A nested request passes the local queue, so the server sees the cycle.
+    assert scene.server.call("LOCK.ACQUIRE", "outer", "other", LONG, "QUEUE", LONG) is None
+    worker.send("lock key=k")
+    worker.read("inner deadlock")
+
+    # Shared requests pass it too, so they all get the lock in one turn.
+    for _ in range(POSITIONS + 10):
+        crowd.call(worker, "k", shared=1)
+    scene.expect_waiters(2 * POSITIONS + 10)
+    scene.free()
+    crowd.finish()
+    assert all(call.outcome == "ok" for call in crowd.calls if call not in leavers)
+
+
+@pytest.mark.setups("single")
+@urgent()
+def test_holder_passes_waiters(scene: Scene) -> None:
+    """The server needs 15 s to answer each waiter once. That is longer than the holder's lease."""
+    waiters = 500
+    network = Network(scene.setup)
+    worker = scene.worker()
+    for number in range(waiters):
+        scene.take(f"key:{number}")
+    acquire(worker, key="released")
+    crowd = Crowd(worker)
+    holder = crowd.call(worker, "k", ttl=12_000, work=20_000)
+    crowd.expect("held", holder)
+    network.gap_s = 15 / waiters
+    start_crowd(worker, callers=waiters, key="key:#")
+    crowd.finish()
+    assert holder.outcome == "ok"
+
+    requests = scene.calls("acquire")
+    worker.send("release")
+    scene.expect_free("released")
+    assert scene.calls("acquire") - requests < waiters / 2, "the release has waited behind the requests"
+
+
+@LARGE
+@pytest.mark.setups("sentinel")
+@alone()
+def test_many_held_locks(scene: Scene) -> None:
+    assert isinstance(scene.setup, Sentinel)
+    count, ttl_s, round_trip_s = int(os.environ.get("HELD", 10_000)), 30, 0.004
+    scene.setup.distance_replicas(round_trip_s)
+    worker = scene.worker()
+    worker.send(f"keep count={count} key=key:# ttl={ttl_s * 1000}")
+    worker.read("kept ok", 6 * PATIENCE_S)
+    scene.server.call("CLIENT", "KILL", "TYPE", "pubsub")
+    time.sleep(ttl_s / 2)
+    scene.setup.hand_over()
+    scene.setup.distance_replicas(round_trip_s)
+    time.sleep(ttl_s + 5)
+    assert scene.server.call("DBSIZE") == count
+    worker.send("drop")
+    assert worker.read("dropped", 6 * PATIENCE_S) == "lost=0"

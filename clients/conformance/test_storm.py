@@ -1,0 +1,175 @@
+"""One holder and the four limits of clients/README.md, under a crowd and one fault after another."""
+
+import os
+import time
+import zlib
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+import pytest
+from crowd import Call
+from network import Command
+from scene import Scene, urgent
+from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Storm
+
+FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
+# Only the setup with replicas has all faults, so it is the one that always runs.
+SETUPS = ("single", "sentinel", "cluster") if os.environ.get("SETUPS") or os.environ.get("EVERYTHING") else ["sentinel"]
+
+# A call may send this many commands, and more for each second of its life. A waiter without a subscription asks 20
+# times a second, but none stays without one for long.
+COMMANDS_OF_A_CALL = 4
+COMMANDS_A_SECOND = 4
+# A hold may check its lock when a fault begins, and when it ends.
+CHECKS_OF_A_HOLD = 2
+# A worker may replace all its connections in a fault, and try more for each second.
+OPENINGS_OF_A_WORKER = 40
+OPENINGS_A_SECOND = 4
+REST_S = 15
+QUIET_S = 4
+
+
+@pytest.mark.setups(*SETUPS)
+@pytest.mark.parametrize("seed", SEEDS)
+@urgent()
+def test_storm(scene: Scene, seed: int) -> None:
+    storm = Storm(scene, seed)
+    try:
+        storm.run()
+        checks = check_rest, check_holders, check_time, check_work, check_releases, check_control, check_access
+        findings = {check: list(check(storm)) for check in checks}
+    finally:
+        write_history(storm)
+    report = [f"{it} (of {len(found)})" for found in findings.values() for it in found[:5]]
+    if report:
+        raise AssertionError("\n".join([f"SEED={seed} SETUPS={scene.setup.name}", *report]))
+
+
+def write_history(storm: Storm) -> None:
+    numbers = {id(link): f"{tap.port}/{n}" for tap in storm.network.taps.values() for n, link in enumerate(tap.links)}
+    events = [(it.at, f"{numbers.get(id(it.link))} {' '.join(it.words)}") for it in storm.network.commands]
+    events += [(at, f"{event} {call}") for call in storm.crowd.calls for event, at in call.times.items()]
+    events += [(at, str(phase)) for phase in storm.phases for at in (phase.start, phase.healed)]
+    (storm.setup.folder / "history").write_text("".join(f"{at:.3f} {text}\n" for at, text in sorted(events)))
+
+
+def fault_at(storm: Storm, at: float) -> str:
+    return next((phase.fault for phase in storm.phases if phase.start <= at < phase.end), "no fault")
+
+
+def commands_by_name(storm: Storm) -> dict[str, list[Command]]:
+    commands = defaultdict(list)
+    for command in storm.network.commands:
+        if command.owner:
+            commands[command.owner.split(":")[-2]].append(command)
+    return commands
+
+
+def check_holders(storm: Storm) -> Iterator[str]:
+    """A holder that was told of its loss may have stopped late on a busy machine. test_holds.py checks that moment."""
+    earlier: dict[str, list[Call]] = defaultdict(list)
+    for call in sorted((it for it in storm.crowd.calls if it.token), key=lambda it: it.token):
+        if call.key == TAKEN:
+            yield f"One holder: {call} has got the lock of somebody else"
+        for other in earlier[call.key]:
+            may_overlap = other.outcome.startswith("lost") or ("shared" in call.options and "shared" in other.options)
+            if other.token == call.token or (not may_overlap and other.times["done"] > call.times["held"]):
+                yield f"One holder: {call} overlaps {other}"
+        earlier[call.key].append(call)
+
+
+def check_time(storm: Storm) -> Iterator[str]:
+    for call in sorted(storm.crowd.calls, key=lambda it: -it.waited_s):
+        if "wait" in call.options and storm.crowd.is_late(call, call.options["wait"] / 1000):
+            yield f"Time: in {fault_at(storm, call.times['asks'])}, {call.waited_s:.1f} s for {call}"
+
+
+def check_work(storm: Storm) -> Iterator[str]:
+    commands = commands_by_name(storm)
+    if storm.kept_lost:
+        yield f"Work: {storm.kept_lost} of {KEPT} held locks are lost"
+    if needless := [it for it in storm.network.commands if it.is_needless]:
+        yield f"Work: {len(needless)} repetitions while the connection answers, such as {needless[0].words}"
+    for phase in storm.phases:
+        length_s = phase.end - phase.start
+        calls = [it for it in storm.crowd.calls if phase.start <= it.times["asks"] < phase.end]
+        lives_s = sum(it.times["result"] - it.times["asks"] for it in calls)
+        due_extensions = 1 + length_s // (KEPT_TTL_MS / 3000)
+        costs = {
+            "seconds of recovery": (round(phase.end - phase.healed), RECOVERY_S - 1),
+            "commands of calls": (
+                sum(len(commands[it.name]) for it in calls),
+                COMMANDS_OF_A_CALL * len(calls) + COMMANDS_A_SECOND * lives_s,
+            ),
+            "extensions": (
+                sum(phase.start <= it.at < phase.end for it in commands["kept"]),
+                KEPT * (CHECKS_OF_A_HOLD + due_extensions),
+            ),
+            "new connections": (
+                sum(phase.start <= it.opened_at < phase.end for it in storm.network.links),
+                len(storm.crowd.workers) * (OPENINGS_OF_A_WORKER + OPENINGS_A_SECOND * length_s),
+            ),
+        }
+        for what, (count, limit) in costs.items():
+            if os.environ.get("COSTS"):
+                print(
+                    os.environ["WORKER"],
+                    storm.setup.name,
+                    phase.fault,
+                    f"{length_s:.0f}s",
+                    what,
+                    count,
+                    int(limit),
+                    file=open(os.environ["COSTS"], "a"),  # noqa: SIM115
+                )
+            if count > limit:
+                yield f"Work: in {phase.fault}, {count} {what} instead of at most {limit:.0f}"
+
+
+def check_releases(storm: Storm) -> Iterator[str]:
+    """After two seconds of refusals, a package has seen the end of its connections, so no socket carries a request."""
+    commands = commands_by_name(storm)
+    refusal = next(phase for phase in storm.phases if phase.fault == "refuse")
+    for call in storm.crowd.calls:
+        is_inside = refusal.start + 2 < call.times["asks"] and call.times["result"] < refusal.healed - 0.5
+        if is_inside and {it.name for it in commands[call.name]} == {"LOCK.RELEASE"}:
+            yield f"Work: a release without a request for {call}"
+
+
+def is_of_the_library(command: Command) -> bool:
+    """The user's client can refresh its map of a cluster, and check its own connections."""
+    return command.name == "CLUSTER" or (command.name == "PING" and not command.link.has_sent(rb"LOCK\.|:grants:"))
+
+
+def check_rest(storm: Storm) -> Iterator[str]:
+    network = storm.network
+    end = time.time() + REST_S + QUIET_S
+
+    def unrest() -> list[str]:
+        recent = [it.name for it in network.since(time.time() - QUIET_S) if not is_of_the_library(it)]
+        remains = {
+            "commands": dict(Counter(recent)),
+            "blockers": len(network.open_blockers()),
+            "locks": [key for key in storm.setup.server.call("KEYS", "*k*") if key != TAKEN][:5],
+        }
+        return [f"Rest: {what} remain: {found}" for what, found in remains.items() if found]
+
+    while (found := unrest()) and time.time() < end:
+        time.sleep(0.5)
+    yield from found
+
+
+def check_control(storm: Storm) -> Iterator[str]:
+    for call in storm.crowd.calls:
+        if "cancel" in call.options and storm.crowd.is_late(call, call.options["cancel"] / 1000):
+            yield f"Control: the cancellation has not ended {call}"
+        if "wait" not in call.options and call.outcome.split()[0] not in ("ok", "lost", "cancelled"):
+            yield f"Control: something else than a cancellation has ended {call}"
+        if call.key.startswith(PRIVATE) and call.outcome.startswith("taken"):
+            yield f"Control: nobody else has held the lock of {call}"
+
+
+def check_access(storm: Storm) -> Iterator[str]:
+    for denied in storm.setup.denials():
+        yield f"The ACL of OPERATIONS.md lacks {denied}"
