@@ -31,18 +31,13 @@ export class Blockers {
     return opening ?? this.add();
   }
 
-  /** A connection that was set aside has stayed in the list, so that it counts for the limit. */
+  /** An opening that was set aside has stayed in the list, so that it counts for the limit. */
   adopt(): boolean {
     return true;
   }
 
   onReply(connection: Connection): void {
     this.unproven.delete(connection);
-  }
-
-  /** At the limit, an unused connection makes room for the waiters of another master. */
-  onIdle(connection: Connection): void {
-    if (this.ofAllMasters.size >= MAX_BLOCKERS) connection.close();
   }
 
   onClose(connection: Connection): void {

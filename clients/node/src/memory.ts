@@ -52,15 +52,14 @@ class MemoryServer implements Driver {
   remove(entry: Entry): void {
     this.entries = this.entries.filter((other) => other !== entry);
     // There is no hand-over: the waiters ask again, and their order decides.
-    for (const rival of this.rivalsOf(entry)) {
+    for (const rival of this.withRoomOn(entry.keys)) {
       if (!rival.token) this.notify(rival.owner);
     }
   }
 
   expire(): void {
-    for (const entry of this.entries) {
-      if (entry.until <= now()) this.remove(entry);
-    }
+    const time = now();
+    for (const entry of this.entries.filter(({ until }) => until <= time)) this.remove(entry);
     this.awaitExpiry();
   }
 
@@ -77,9 +76,17 @@ class MemoryServer implements Driver {
     return reply;
   }
 
-  /** The entries that share a key with this one. That includes the entry itself, unless it is removed. */
-  private rivalsOf({ keys }: Entry): Entry[] {
-    return this.entries.filter((other) => other.keys.some((key) => keys.includes(key)));
+  /** The entries for which these keys have room. Earlier waiters count as holders do, so that nobody overtakes them. */
+  private withRoomOn(keys: string[]): Entry[] {
+    const hasRoom = new Map<Entry, boolean>();
+    for (const key of keys) {
+      let limit = Infinity;
+      this.entries.filter((entry) => entry.keys.includes(key)).forEach((entry, ahead) => {
+        limit = Math.min(limit, entry.limit);
+        hasRoom.set(entry, ahead < limit && hasRoom.get(entry) !== false);
+      });
+    }
+    return [...hasRoom.keys()].filter((entry) => hasRoom.get(entry));
   }
 
   private replyTo([name = '', ...args]: string[]): unknown {
@@ -113,15 +120,8 @@ class MemoryServer implements Driver {
     return 'OK';
   }
 
-  /** Earlier waiters count as holders do, so that nobody overtakes them. */
   private grantIfRoom(entry: Entry, until: number): void {
-    const rivals = this.rivalsOf(entry);
-    const ahead = rivals.slice(0, rivals.indexOf(entry));
-    const hasRoom = (key: string) => {
-      const users = [...ahead.filter(({ keys }) => keys.includes(key)), entry];
-      return users.every(({ limit }) => limit >= users.length);
-    };
-    if (!entry.token && entry.keys.every(hasRoom)) {
+    if (!entry.token && this.withRoomOn(entry.keys).includes(entry)) {
       this.lastToken++;
       entry.token = this.lastToken;
     }

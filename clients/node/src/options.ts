@@ -30,6 +30,16 @@ export interface Options {
   handleSignals?: boolean | undefined;
 }
 
+/** What redlock 5 takes after the duration, and this package's options. */
+export interface RedlockSettings extends Options {
+  /** The wait is this many times `retryDelay`, whose default is 200. With -1, it has no limit. */
+  retryCount?: number | undefined;
+  retryDelay?: number | undefined;
+  retryJitter?: number | undefined;
+  driftFactor?: number | undefined;
+  automaticExtensionThreshold?: number | undefined;
+}
+
 /** Checked options, with their defaults. */
 export interface Settings extends Options {
   ttl: number;
@@ -90,6 +100,33 @@ export function settingsOf(options: Options, defaults: Settings): Settings {
   if (settings.shared && settings.limit) throw new TypeError('use either shared or limit');
   if (settings.atLeast > settings.atMost) throw new TypeError('atLeast must not be longer than atMost');
   return settings;
+}
+
+/** The package needs no jitter and no threshold, and its margin for drift is fixed. */
+const REDLOCK_RULES = new Map<string, (value: number) => boolean>([
+  ['retryCount', (count) => count >= -1],
+  ['retryDelay', (delay) => delay >= 0],
+  ['retryJitter', () => true],
+  ['automaticExtensionThreshold', () => true],
+  ['driftFactor', (factor) => factor <= 0.01],
+]);
+
+/** Adds the settings after the duration. As in redlock, none is refused. */
+export function withRedlock(base: Settings, given: RedlockSettings, warn: (text: string) => void): Settings {
+  const { retryCount, retryDelay = 200 } = given;
+  const count = Number(retryCount);
+  const wait = count === -1 ? Infinity : count * (retryDelay >= 0 ? retryDelay : 200);
+  let settings = wait >= 0 ? { ...base, wait } : base;
+  const ignored: string[] = [];
+  for (const [name, value] of Object.entries(given) as [string, unknown][]) {
+    try {
+      if (!REDLOCK_RULES.get(name)?.(Number(value))) settings = settingsOf({ [name]: value }, settings);
+    } catch {
+      ignored.push(name);
+    }
+  }
+  if (ignored.length > 0) warn(`unknown settings and unsupported values are ignored: ${ignored.join(', ')}`);
+  return { ...settings, ttl: base.ttl };
 }
 
 export type KeyList = readonly [string, ...string[]];

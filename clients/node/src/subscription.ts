@@ -118,7 +118,7 @@ export class Subscription {
   /** Wakes the listeners that may have missed a message on this channel. The plain channel concerns them all. */
   private wake(slot: number | undefined): void {
     for (const listener of this.listeners.at(this.address)) {
-      if (slot === PLAIN || listener.slot === slot) listener.wake();
+      if (slot === PLAIN || listener.slot === slot) listener.onGap();
     }
   }
 }

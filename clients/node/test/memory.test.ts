@@ -17,6 +17,16 @@ void test('waiters are served in order', async () => {
   assert.deepEqual([first.token, await writer, await reader], [1, 2, 3]);
 });
 
+void test('a thousand waiters are served in order, with little CPU time', async () => {
+  await using locks = new MemoryLocks({ ttl: LONG });
+  const start = process.cpuUsage();
+  const tokens = await times(1000, () => locks.using('k', (_, token) => {
+    assert.ok(process.cpuUsage(start).user < 3_000_000);
+    return nextTurn(token);
+  }));
+  assert.deepEqual(tokens, tokens.map((_, index) => index + 1));
+});
+
 void test('keys, shared holders and limits', async () => {
   await using locks = new MemoryLocks({ wait: 0 });
   await using other = new MemoryLocks({ wait: 0 });

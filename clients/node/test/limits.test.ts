@@ -1,0 +1,173 @@
+// The limits of clients/README.md where they need several requests or slow openings, which clients/rules lacks.
+
+import { advance, jump } from './fake-clock';
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Options } from '../dist';
+import type { Command, Driver, Transport } from '../dist/drivers/driver';
+import { DriverLocks } from '../dist/locks';
+import { ignore, now, sleep } from '../dist/time';
+
+process.removeAllListeners('warning');
+
+const pass = (ms: number) => advance(ms, () => false);
+
+/** A server that grants all keys but `taken`. Each connection replies in order. */
+class Network implements Driver {
+  readonly prefix = '';
+  readonly watchers = new Set<() => void>();
+  readonly locks = new DriverLocks(this, { handleSignals: false });
+  readonly breakers = new Set<(error: Error) => void>();
+  sent: string[] = [];
+  open = () => sleep(1);
+  beforeReply = () => Promise.resolve();
+  isClosed = () => false;
+
+  duplicate(): Promise<Transport> {
+    let latest: Promise<unknown> = Promise.resolve();
+    const send = (command: Command) => {
+      this.sent.push(command.join(' '));
+      latest = latest.catch(ignore).then(this.beforeReply).then(() => (command[1] === 'taken' ? null : 1));
+      return latest;
+    };
+    const open: Transport['open'] = (onBreak) => {
+      this.breakers.add(onBreak);
+      return this.open();
+    };
+    return Promise.resolve({ open, send, subscribe: () => Promise.resolve(), close: ignore });
+  }
+
+  count(pattern: RegExp): number {
+    return this.sent.filter((command) => pattern.test(command)).length;
+  }
+
+  /** Takes a lock, and then breaks all connections. */
+  async useAndBreak(): Promise<void> {
+    assert.equal(await this.outcome(10_000), 'ok');
+    for (const onBreak of this.breakers) onBreak(new Error('read ECONNRESET'));
+    this.sent = [];
+  }
+
+  /** Returns a list that gets the outcomes of the callers. */
+  start(callers: number, key: string, options: Options = {}): string[] {
+    const outcomes: string[] = [];
+    for (let caller = 0; caller < callers; caller++) {
+      const call = this.locks.using(key, options, () => 'ok').catch((error: Error) => error.name);
+      void call.then((outcome) => outcomes.push(outcome));
+    }
+    return outcomes;
+  }
+
+  /** The outcome that a request for a free lock has after this time. */
+  async outcome(ms: number, wait = 0): Promise<string | undefined> {
+    const outcomes = this.start(1, 'free', { wait });
+    await pass(ms);
+    return outcomes[0];
+  }
+}
+
+function scene(name: string, play: (network: Network) => Promise<void>): void {
+  void test(name, async () => {
+    const network = new Network();
+    await play(network).finally(() => Promise.all([network.locks.close(), pass(1000)]));
+  });
+}
+
+for (const wait of [0, 200]) {
+  scene(`only the first opening gets the connect timeout (wait ${wait})`, async (network) => {
+    network.open = () => new Promise(ignore);
+    assert.equal(await network.outcome(9000, wait), undefined);
+    assert.equal(await network.outcome(3600, wait), 'LockError');
+  });
+
+  scene(`a wait gets the time that openings have taken (wait ${wait})`, async (network) => {
+    network.open = () => sleep(5000);
+    await network.useAndBreak();
+    assert.equal(await network.outcome(6000, wait), 'ok');
+  });
+
+  scene(`a request that has missed its opening sends nothing (wait ${wait})`, async (network) => {
+    await network.useAndBreak();
+    network.open = () => sleep(5000);
+    assert.equal(await network.outcome(3600, wait), 'LockError');
+    await pass(10_000);
+    assert.equal(network.count(/LOCK/), 0);
+  });
+
+  scene(`a backlog neither stretches nor repeats a request (wait ${wait})`, async (network) => {
+    await network.outcome(100);
+    network.beforeReply = () => sleep(500);
+    const outcomes = network.start(20, 'taken', { wait });
+    await pass(4000);
+    assert.equal(outcomes.length, 20);
+    assert.ok(network.count(/ACQUIRE taken/) <= 22);
+  });
+
+  scene(`a blocked event loop fails no request (wait ${wait})`, async (network) => {
+    await network.useAndBreak();
+    network.open = () => sleep(20).then(() => sleep(20));
+    const outcomes = network.start(1, 'free', { wait });
+    await pass(1);
+    jump(5000);
+    await pass(1000);
+    assert.deepEqual(outcomes, ['ok']);
+  });
+}
+
+scene('a refused connection causes no release', async (network) => {
+  await network.useAndBreak();
+  network.open = () => Promise.reject(new Error('connect ECONNREFUSED'));
+  assert.equal(await network.outcome(1000), 'LockError');
+  network.open = () => sleep(1);
+  await pass(5000);
+  assert.equal(network.count(/LOCK/), 0);
+});
+
+scene('errors slow waiters and holders down, but a hold tries until its deadline', async (network) => {
+  const deadline = now() + 29_700;
+  const [hold] = await Promise.all([network.locks.acquire('free'), pass(100)]);
+  network.beforeReply = () => Promise.reject(new Error('NOREPLICAS too few replicas'));
+  network.start(1, 'taken');
+  await pass(deadline - 100 - now());
+  for (const verb of [/ACQUIRE/, /EXTEND/]) assert.ok(network.count(verb) < 60, `${network.count(verb)} times ${verb}`);
+  network.beforeReply = () => Promise.resolve();
+  await pass(1000);
+  assert.equal(hold.signal.aborted, false);
+});
+
+scene('a release passes a crowd of one key', async (network) => {
+  const [hold] = await Promise.all([network.locks.acquire('free'), pass(100)]);
+  network.beforeReply = () => sleep(10);
+  network.start(300, 'taken', { shared: true });
+  const start = now();
+  const [end] = await Promise.all([hold.release().then(now), pass(1000)]);
+  assert.ok(end - start < 100);
+});
+
+scene('nothing is sent soon after the last lock', async (network) => {
+  await network.outcome(12_000);
+  network.sent = [];
+  await pass(30_000);
+  assert.deepEqual(network.sent, []);
+  assert.equal(await network.outcome(100), 'ok');
+});
+
+scene('64 callers of a key ask, and so do shared and nested ones', async (network) => {
+  const owners = () => new Set(network.sent.flatMap((command) => /taken \S+/.exec(command) ?? [])).size;
+  const crowd = network.start(100, 'taken');
+  const controller = new AbortController();
+  const cancelled = network.start(1, 'taken', { signal: controller.signal });
+  const limited = network.start(1, 'taken', { wait: 500 });
+  await pass(100);
+  controller.abort();
+  await pass(100);
+  assert.deepEqual([owners(), cancelled], [64, ['AbortError']]);
+  await pass(400);
+  assert.deepEqual([owners(), limited], [65, ['TakenError']]);
+  network.start(1, 'taken', { shared: true });
+  network.locks.using('free', () => network.locks.acquire('taken')).catch(ignore);
+  await pass(100);
+  await Promise.all([network.locks.close(), pass(1000)]);
+  assert.deepEqual([owners(), crowd.length], [67, 100]);
+});
