@@ -50,10 +50,13 @@ type (
 type Redsync struct {
 	pools       []redis.Pool
 	foreignKeys *foreignKeys
+	queues      *queues
 }
 
 // New returns a Redsync that uses the given connection pools. Each connection pool must connect to a different server.
-func New(pools ...redis.Pool) *Redsync { return &Redsync{pools: pools, foreignKeys: &foreignKeys{}} }
+func New(pools ...redis.Pool) *Redsync {
+	return &Redsync{pools: pools, foreignKeys: &foreignKeys{}, queues: &queues{byKey: map[string][]chan struct{}{}}}
+}
 
 // NewMutex returns a mutex for the key with this name.
 func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
@@ -67,6 +70,7 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 		genValue:      genValue,
 		pools:         r.pools,
 		foreignKeys:   r.foreignKeys,
+		queues:        r.queues,
 		quorum:        len(r.pools)/2 + 1,
 	}
 	for _, option := range options {

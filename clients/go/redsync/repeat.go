@@ -3,6 +3,8 @@ package redsync
 import (
 	"context"
 	"log/slog"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -23,12 +25,7 @@ func (m *Mutex) startRepeat(ctx context.Context, err error) {
 	}
 	r := &repeat{value: m.value, stop: make(chan struct{}), released: make(chan bool, 1)}
 	m.repeat = r
-	// A Mutex is not safe for concurrent use, and the caller may use m meanwhile. So the goroutine gets a copy.
-	twin := &Mutex{
-		name: m.name, expiry: m.expiry, timeoutFactor: m.timeoutFactor, acquireOnExtend: m.acquireOnExtend,
-		pools: m.pools, quorum: m.quorum,
-	}
-	twin.mayArrive.Store(m.mayArrive.Load())
+	twin := m.twin()
 	go func() {
 		r.released <- r.run(ctx, twin, err)
 		close(r.released)
@@ -53,12 +50,22 @@ func (r *repeat) run(ctx context.Context, m *Mutex, err error) bool {
 	return false
 }
 
+var (
+	// refusal matches the replies of a server, and a closed pool. Other errors are those of a connection.
+	refusal   = regexp.MustCompile(`(^|: )[A-Z]{3,} |lock already taken|client is closed|closed pool`)
+	temporary = regexp.MustCompile(`NOREPLICAS|READONLY|UNBLOCKED|MASTERDOWN|MOVED|ASK |QUARANTINE|LOADING|BUSY|` +
+		`TRYAGAIN|CLUSTERDOWN|MISCONF|max number of clients`)
+)
+
 // mayPass reports whether a failed release may work later. The pools of redsync have no common types of errors.
 func mayPass(err error) bool {
 	if err == nil || isTaken(err) {
 		return false
 	}
-	return !strings.Contains(err.Error(), "NOPERM") && !strings.Contains(err.Error(), "client is closed")
+	ofEachServer := strings.Split(err.Error(), "\n")
+	return slices.ContainsFunc(ofEachServer, func(text string) bool {
+		return temporary.MatchString(text) || !refusal.MatchString(text)
+	})
 }
 
 // stopRepeat ends the repeat for the present owner, and reports whether that repeat has released the lock. It waits for

@@ -201,8 +201,8 @@ const (
 // reply counts as success, because the server returns 0 if the first release is still in effect.
 func repeatRelease(ctx context.Context, pool redis.Pool, args []any, err error) (any, error) {
 	end := time.Now().Add(releaseTime)
-	for ctx.Err() == nil && time.Now().Before(end) {
-		time.Sleep(releasePause)
+	for pause := releasePause; mayPass(err) && ctx.Err() == nil && time.Now().Before(end); pause += releasePause {
+		time.Sleep(min(pause, time.Until(end)))
 		_, err = exchange(ctx, pool, args)
 		if err == nil || strings.Contains(err.Error(), "WRONGTYPE") {
 			return int64(1), nil

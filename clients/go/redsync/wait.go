@@ -22,12 +22,16 @@ type wait struct {
 	troubleSince time.Time
 	probed       time.Time // when the wait last looked for a quarantine
 	warned       bool
+	turn         chan struct{} // nil unless the caller waits behind others of this process
 }
 
 func newWait(m *Mutex) *wait { return &wait{mutex: m, probed: time.Now()} }
 
-// try asks for the lock once.
+// try asks for the lock once, unless the caller waits for its turn.
 func (w *wait) try(ctx context.Context, value string, options []any) (bool, error) {
+	if w.turn != nil {
+		return false, nil
+	}
 	m := w.mutex
 	// In a quarantine, the server returns an error only to a request without QUEUE. The position in the queue stays.
 	isQueued := m.position != 0
