@@ -45,7 +45,7 @@ func TestMemoryServesWaitersInOrder(t *testing.T) {
 	}
 }
 
-// After 5 s, a waiter asks once without QUEUE.
+// On a server, a position expires after 5 s without a request.
 func TestMemoryKeepsThePositionOfALongWait(t *testing.T) {
 	t.Parallel()
 	locks := redislock.NewMemoryLocks(longLease)

@@ -152,6 +152,23 @@ func TestABlockedRequestThatBypassesAHookOfAClusterGetsNoGrant(t *testing.T) {
 	}
 }
 
+// Without the hook, the nested key is the one that the owner holds, so a blocked request would get that grant again.
+func TestANestedWaiterInAClusterDoesNotBlock(t *testing.T) {
+	t.Parallel()
+	node, locks, count := renamingCluster(t, renameAndRestore)
+	locks.SetSecondOpinionTimeout(time.Minute)
+	check(t, node.Do(t.Context(), "LOCK.ACQUIRE", "app:app:{key}", "holder", time.Minute.Milliseconds()).Err())
+	done := inBackground(lock(t, t.Context(), locks.Mutex("{key}")), locks, "app:{key}")
+	eventually(t, "the waiter has had its chance to block", func() bool {
+		if len(done) > 0 {
+			t.Fatal("the wait has ended while the lock is held: ", <-done)
+		}
+		node.sayNext(t, "app:app:{key}")
+		passed, _ := count()
+		return passed >= 6
+	})
+}
+
 func TestAWaiterDoesNotBlockIfAHookOfAClusterVisiblyRenamesItsKey(t *testing.T) {
 	t.Parallel()
 	node, locks, count := renamingCluster(t, renameInPlace)

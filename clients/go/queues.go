@@ -1,0 +1,142 @@
+package redislock
+
+import (
+	"slices"
+	"sort"
+	"sync"
+	"time"
+)
+
+// maxFailures is how many commands of a queue may fail in a row before it lets only one pass for each backOff.
+const maxFailures = 8
+
+// queueKind says who waits in a queue. Each master has one queue for each kind of command, so no kind starves another.
+type queueKind int
+
+const (
+	ofCallers    queueKind = iota // those of one list of keys
+	ofRequests                    // LOCK.ACQUIRE
+	ofReleases                    // the commands that end a hold or a wait
+	ofExtensions                  // LOCK.EXTEND
+	ofRepeats                     // requests and releases that a timer repeats, before they join their own queues
+)
+
+type queueName struct {
+	kind    queueKind
+	subject string // the keys, or the address of the master
+}
+
+// queues keep a crowd out of the pools of go-redis. There, it would delay the program's own commands, the wait for a
+// connection would look like silence, and it would count as part of each lease.
+type queues struct {
+	mu     sync.Mutex           // also guards the fields of each queue and turn
+	byName map[queueName]*queue // has no empty queue
+}
+
+// queue lets a limited number of turns run at a time.
+type queue struct {
+	all      *queues
+	name     queueName
+	width    int
+	running  int
+	waiting  []*turn // by rank, and then by arrival
+	failures int     // in a row
+	isPaused bool    // a turn has begun within the last backOff, despite the failures
+}
+
+type turn struct {
+	queue    *queue
+	rank     instant
+	begun    chan struct{} // is closed when the turn begins
+	hasEnded bool
+}
+
+// join returns a turn, which the caller must end.
+func (qs *queues) join(name queueName, width int, rank instant) *turn {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.byName[name]
+	if q == nil {
+		q = &queue{all: qs, name: name, width: width}
+		qs.byName[name] = q
+	}
+	t := &turn{queue: q, rank: rank, begun: make(chan struct{})}
+	position := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].rank > rank })
+	q.waiting = slices.Insert(q.waiting, position, t)
+	q.advance()
+	return t
+}
+
+// advance begins the turns that have room. The caller has the mutex.
+func (q *queue) advance() {
+	for len(q.waiting) > 0 && q.running < q.width {
+		if q.failures >= maxFailures {
+			if q.isPaused {
+				return
+			}
+			q.isPaused = true
+			time.AfterFunc(backOff, func() { q.change(func() { q.isPaused = false }) })
+		}
+		close(q.waiting[0].begun)
+		q.waiting = q.waiting[1:]
+		q.running++
+	}
+	if q.running == 0 && q.all.byName[q.name] == q {
+		delete(q.all.byName, q.name)
+	}
+}
+
+func (q *queue) change(f func()) {
+	q.all.mu.Lock()
+	defer q.all.mu.Unlock()
+	f()
+	q.advance()
+}
+
+// end leaves the queue, whether or not the turn has begun. It accepts nil, and a turn that has ended.
+func (t *turn) end() {
+	if t == nil {
+		return
+	}
+	q := t.queue
+	q.change(func() {
+		if t.hasEnded {
+			return
+		}
+		t.hasEnded = true
+		select {
+		case <-t.begun:
+			q.running--
+		default:
+			position := slices.Index(q.waiting, t)
+			q.waiting = slices.Delete(q.waiting, position, position+1)
+		}
+	})
+}
+
+// use calls send, and ends the turn at the reply. A silent command ends it earlier, because its connection may be dead.
+func (t *turn) use(send func() lockReply) lockReply {
+	if t == nil {
+		return send()
+	}
+	silence := time.AfterFunc(maxSilence, func() { t.endWith(errSilent) })
+	reply := send()
+	silence.Stop()
+	t.endWith(reply.err)
+	return reply
+}
+
+func (t *turn) endWith(err error) {
+	q := t.queue
+	isAwaited := q.name.kind == ofRequests || q.name.kind == ofReleases // A caller should get a quick error quickly.
+	q.change(func() {
+		switch {
+		case isCancellation(err):
+		case err == errSilent, isTimeout(err), isOutage(err) && !isAwaited:
+			q.failures++
+		default:
+			q.failures = 0
+		}
+	})
+	t.end()
+}
