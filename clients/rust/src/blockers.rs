@@ -1,10 +1,11 @@
 //! The connections for requests with BLOCK. No other command uses or awaits them.
 
+use crate::clock::BootTime;
 use crate::connection::Connection;
 use crate::endpoint::Endpoint;
 use crate::lazy::LazyConnection;
 use crate::mutex::lock;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -28,6 +29,7 @@ pub(crate) struct Blocker {
     runtime: runtime::Id,
     endpoint: Arc<Endpoint>,
     lazy: Arc<LazyConnection>,
+    added: BootTime,
     /// A blocker that has left the pool counts until its waiter drops it.
     _permit: OwnedSemaphorePermit,
 }
@@ -38,8 +40,8 @@ impl Blockers {
     }
 
     /// Opens the first connection to a master in the background.
-    pub fn prepare(&self, endpoint: &Arc<Endpoint>) {
-        let mut all = lock(&self.all);
+    pub fn prepare(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
+        let mut all = self.sweep();
         let first = all.iter().find(|blocker| blocker.leads_to(endpoint)).cloned();
         if let Some(blocker) = first.or_else(|| self.add(&mut all, endpoint)) {
             blocker.lazy.prepare(endpoint, PAUSE);
@@ -47,8 +49,8 @@ impl Blockers {
     }
 
     /// Takes a blocker for one request, unless all are taken. It prefers one that is open.
-    pub fn take(&self, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
-        let mut all = lock(&self.all);
+    pub fn take(self: &Arc<Self>, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
+        let mut all = self.sweep();
         let fitting =
             || all.iter().filter(|blocker| is_free(blocker) && blocker.leads_to(endpoint));
         let open = fitting().find(|blocker| blocker.lazy.usable(endpoint).is_some());
@@ -63,16 +65,40 @@ impl Blockers {
         self.add(&mut all, endpoint)
     }
 
-    fn add(&self, all: &mut Vec<Arc<Blocker>>, endpoint: &Arc<Endpoint>) -> Option<Arc<Blocker>> {
+    fn add(
+        self: &Arc<Self>,
+        all: &mut Vec<Arc<Blocker>>,
+        endpoint: &Arc<Endpoint>,
+    ) -> Option<Arc<Blocker>> {
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;
         let blocker = Arc::new(Blocker {
             runtime: Handle::current().id(),
             endpoint: Arc::clone(endpoint),
             lazy: Arc::default(),
+            added: BootTime::now(),
             _permit: permit,
         });
         all.push(Arc::clone(&blocker));
+        let (pool, added) = (Arc::downgrade(self), Arc::downgrade(&blocker));
+        tokio::spawn(async move {
+            while added.strong_count() > 0 {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let Some(pool) = pool.upgrade() else { return };
+                drop(pool.sweep());
+            }
+        });
         Some(blocker)
+    }
+
+    /// Closes the idle blockers, because a proxy may have forgotten them. Returns the others.
+    fn sweep(&self) -> MutexGuard<'_, Vec<Arc<Blocker>>> {
+        let is_idle = |blocker: &Blocker| match blocker.lazy.latest() {
+            Some(connection) => connection.is_idle(),
+            None => (blocker.added + PAUSE).is_over(),
+        };
+        let mut all = lock(&self.all);
+        all.retain(|blocker| !(is_free(blocker) && is_idle(blocker)));
+        all
     }
 
     /// Closes the connection of a blocker as soon as its waiter has dropped it.

@@ -2,9 +2,10 @@
 //! expire during that time.
 //!
 //! The clock of [`tokio::time`] stops while the machine is suspended, so this crate uses it only
-//! for timers.
+//! for timers, and for the locks in memory.
 
 use std::ops::Add;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// [`sleep_until`] reads the clock at least twice per second, so that it returns soon after a
@@ -27,34 +28,65 @@ fn read_clock() -> Duration {
 #[cfg(windows)]
 #[expect(clippy::disallowed_methods, reason = "this is the clock module")]
 fn read_clock() -> Duration {
-    use std::sync::LazyLock;
     use std::time::Instant;
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed()
 }
 
-/// The time since the machine booted. On Windows, it counts from the first use of this clock.
+/// A time that no test reaches.
+pub(crate) const AGES: Duration = Duration::from_secs(1 << 30);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct BootTime(pub Duration);
+pub(crate) enum Clock {
+    System,
+    /// The clock of tokio, which a unit test can pause and advance.
+    Runtime,
+}
+
+impl Clock {
+    pub fn now(self) -> BootTime {
+        use tokio::time::Instant;
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        match self {
+            Self::System => BootTime::now(),
+            // Another runtime can be before `START`, so the time counts towards a later moment.
+            Self::Runtime => BootTime(AGES * 2 - (*START + AGES - Instant::now()), self),
+        }
+    }
+
+    /// Returns whether a test has paused or advanced this clock.
+    #[expect(clippy::disallowed_methods, reason = "this is the clock module")]
+    pub fn is_fake(self) -> bool {
+        self == Self::Runtime && {
+            let before = std::time::Instant::now();
+            let time = tokio::time::Instant::now().into_std();
+            time < before || time > std::time::Instant::now()
+        }
+    }
+}
+
+/// A time on a clock. That of the system counts from the boot, or on Windows from its first use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct BootTime(pub Duration, pub Clock);
 
 impl BootTime {
-    /// Returns the current time.
+    /// Returns the time of the system's clock.
     pub fn now() -> Self {
         #[cfg(test)]
         if let Some(time) = crate::puppet::clock::read() {
-            return Self(time);
+            return Self(time, Clock::System);
         }
-        Self(read_clock())
+        Self(read_clock(), Clock::System)
     }
 
     /// Returns the time from now until `self`, or zero if `self` has passed.
     pub fn left(self) -> Duration {
-        self.0.saturating_sub(Self::now().0)
+        self.0.saturating_sub(self.1.now().0)
     }
 
     /// Returns whether this time has passed.
     pub fn is_over(self) -> bool {
-        Self::now() >= self
+        self.1.now() >= self
     }
 }
 
@@ -62,7 +94,7 @@ impl Add<Duration> for BootTime {
     type Output = Self;
 
     fn add(self, time: Duration) -> Self {
-        Self(self.0.saturating_add(time))
+        Self(self.0.saturating_add(time), self.1)
     }
 }
 

@@ -3,10 +3,15 @@
 //! A `Master` owns its connections, and they need this to open. It is a type of its own, so that
 //! their modules need not import `Master` in turn.
 
+use crate::clock::BootTime;
+use crate::connection::{Connection, MAX_LOOKUP};
+use crate::error::Error;
+use crate::mutex::lock;
 use crate::opener::Opener;
-use redis::ConnectionInfo;
-use std::sync::Arc;
+use redis::{ConnectionInfo, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use tokio::time::{sleep, timeout};
 
 pub(crate) struct Endpoint {
     /// The address, with the login and the settings of a connection.
@@ -16,6 +21,7 @@ pub(crate) struct Endpoint {
     /// All endpoints of a client share it.
     pub opener: Arc<Opener>,
     has_connected: AtomicBool,
+    next_short_try: Mutex<BootTime>,
 }
 
 impl Endpoint {
@@ -25,7 +31,47 @@ impl Endpoint {
             server,
             opener: Arc::clone(opener),
             has_connected: AtomicBool::new(false),
+            next_short_try: Mutex::new(BootTime::now()),
         })
+    }
+
+    /// Connects. The function `receive` gets the messages of subscriptions.
+    ///
+    /// The first try gets the whole timeout. Short tries run beside it, because the address may
+    /// meanwhile lead from a frozen master to its successor.
+    pub async fn open(
+        &self,
+        receive: impl Fn(&[Value]) + Clone + Send + Sync + 'static,
+    ) -> Result<Connection, Error> {
+        let limit = self.opener.timeout();
+        let try_once = || self.opener.try_once(&self.server, receive.clone());
+        let further = async {
+            sleep(MAX_LOOKUP).await;
+            loop {
+                if !self.claim_short_try() {
+                    sleep(MAX_LOOKUP / 20).await;
+                } else if let Ok(Ok(connection)) = timeout(MAX_LOOKUP, try_once()).await {
+                    *lock(&self.next_short_try) = BootTime::now();
+                    return connection;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            opened = try_once() => opened,
+            connection = further => Ok(connection),
+            () = sleep(limit) => Err(Error::no_reply(&self.address, limit).while_opening()),
+        }
+    }
+
+    /// While short tries fail, all openings together get one a second.
+    fn claim_short_try(&self) -> bool {
+        let mut next = lock(&self.next_short_try);
+        let is_due = next.is_over();
+        if is_due {
+            *next = BootTime::now() + MAX_LOOKUP;
+        }
+        is_due
     }
 
     /// Returns whether a connection has ever been opened. Until one endpoint has had one, the address

@@ -20,6 +20,8 @@ pub(crate) struct ExitSender {
     skipped_until: Mutex<Option<BootTime>>,
     /// Until when nobody waits for the replies of the server.
     unheard_until: Mutex<Option<BootTime>>,
+    /// The connection that has replied last, and until when the next command may use it.
+    spare: Mutex<Option<(redis::Connection, BootTime)>>,
 }
 
 impl ExitSender {
@@ -39,7 +41,9 @@ impl ExitSender {
             return Err(Error::no_server());
         }
         let failed = |error| Error::from_redis(server.addr().to_string(), error);
-        let mut connection = connect(server, TIMEOUT + opening).map_err(|error| {
+        let spare = lock(&self.spare).take().filter(|(_, end)| !end.is_over());
+        let opened = spare.map_or_else(|| connect(server, TIMEOUT + opening), |(it, _)| Ok(it));
+        let mut connection = opened.map_err(|error| {
             *lock(&self.skipped_until) = Some(BootTime::now() + PAUSE);
             failed(error)
         })?;
@@ -49,6 +53,8 @@ impl ExitSender {
         let reply = command.exec(&mut connection);
         if reply.as_ref().is_err_and(|error| error.code().is_none()) {
             *lock(&self.unheard_until) = Some(BootTime::now() + PAUSE);
+        } else {
+            *lock(&self.spare) = Some((connection, BootTime::now() + TIMEOUT));
         }
         reply.map_err(failed)
     }

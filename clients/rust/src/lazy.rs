@@ -102,13 +102,10 @@ impl LazyConnection {
     fn open(self: &Arc<Self>, endpoint: &Arc<Endpoint>) -> Background {
         // Dropping `self` ends this task, so the task must not keep `self` alive.
         let weak_lazy = Arc::downgrade(self);
-        let weak_endpoint = Arc::downgrade(endpoint);
-        let opener = Arc::clone(&endpoint.opener);
-        let server = endpoint.server.clone();
+        let endpoint = Arc::clone(endpoint);
         Background::spawn(async move {
-            let opened = opener.open(&server, |_| {}).await;
+            let opened = endpoint.open(|_| {}).await;
             let Some(lazy) = weak_lazy.upgrade() else { return };
-            let Some(endpoint) = weak_endpoint.upgrade() else { return };
             let mut state = lock(&lazy.state);
             let own_entry = state.opening.take_if(|(address, _)| *address == endpoint.address);
             // Without this entry, a command already uses the earlier connection again.

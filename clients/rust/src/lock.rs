@@ -1,14 +1,14 @@
 //! A lock and its settings.
 
 use crate::client::Client;
-use crate::clock::millis;
+use crate::clock::{BootTime, millis};
 use crate::connection::PATIENCE;
 use crate::error::Error;
 use crate::master::{Lane, Route};
 use crate::owner::Owner;
 use redis::Cmd;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
 const CANCEL_MS: u64 = 10_000;
@@ -207,7 +207,23 @@ impl Lock {
         // A holder needs the time to try another connection before its lease expires.
         let patience = if lane == Lane::Holds { self.ttl / 8 } else { self.ttl };
         let patience = patience.clamp(Duration::from_millis(50), PATIENCE);
-        Route { key: &self.keys[0], lane, session: None, patience, is_release: false }
+        Route::new(&self.keys[0], lane, patience)
+    }
+
+    pub(crate) fn now(&self) -> BootTime {
+        self.client.router().clock().now()
+    }
+
+    /// Waits in the local queue, at most for the time of the wait. Keep the result until the grant.
+    pub(crate) async fn local_turn(&self) -> Option<OwnedSemaphorePermit> {
+        // The server grants shared requests together, and finds only the deadlocks that it sees.
+        let may_hold = self.owner.is_some() || !self.enclosing.is_empty();
+        let wait = self.wait.unwrap_or(Duration::MAX);
+        if self.mode == Mode::Shared || may_hold || wait.is_zero() {
+            return None;
+        }
+        let turn = self.client.queues().of(&self.keys).acquire_owned();
+        tokio::time::timeout(wait, turn).await.ok()?.ok()
     }
 
     /// Waits until the caller has stopped waiting for the lock, or the client is closed.

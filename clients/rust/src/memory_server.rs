@@ -1,6 +1,7 @@
 //! The server of the locks in memory.
 
-use crate::clock::BootTime;
+use crate::background::Background;
+use crate::clock::{BootTime, Clock};
 use crate::error::{Error, ErrorKind};
 use crate::mutex::lock;
 use crate::subscription::Channels;
@@ -21,6 +22,8 @@ struct Entry {
     limit: usize,
     token: Option<i64>,
     until: BootTime,
+    /// Wakes the waiters when the lease ends.
+    timer: Option<Background>,
 }
 
 impl Entry {
@@ -39,12 +42,13 @@ struct State {
 }
 
 impl State {
-    /// Returns whether the holders and the earlier waiters leave room on each key of an entry.
-    fn admits(&self, index: usize) -> bool {
-        self.entries[index].keys.iter().all(|key| {
-            let users = || self.entries[..=index].iter().filter(|entry| entry.has(key));
-            let count = users().count();
-            users().all(|user| count <= user.limit)
+    /// Returns the holders of a key, and the waiters for which all earlier entries leave room.
+    fn admitted(&self, key: &[u8]) -> impl Iterator<Item = &Entry> {
+        let mut limit = usize::MAX;
+        let users = self.entries.iter().filter(|entry| entry.has(key));
+        users.enumerate().map_while(move |(earlier, entry)| {
+            limit = limit.min(entry.limit);
+            (earlier < limit).then_some(entry)
         })
     }
 
@@ -93,7 +97,7 @@ impl Server {
         requests.push(request);
     }
 
-    pub fn execute(&self, command: &Cmd) -> Result<Value, Error> {
+    pub fn execute(self: &Arc<Self>, command: &Cmd) -> Result<Value, Error> {
         let words: Vec<_> = command.args_iter().map(bytes).collect();
         let name = &words[0];
         let mut state = self.state();
@@ -107,17 +111,16 @@ impl Server {
         let owner = &rest[0];
         let options = &rest[1..];
         let option = |name: &str| options.iter().position(|word| word == name.as_bytes());
-        let after = |index: usize| BootTime::now() + Duration::from_millis(number(&options[index]));
         let is_own = |entry: &Entry| entry.owner == *owner && entry.keys == keys;
         if name.ends_with(b"RELEASE") {
             let was_held = self.remove(&mut state, is_own).iter().any(|own| own.token.is_some());
             return Ok(Value::Int(was_held.into()));
         }
+        let until = Clock::Runtime.now() + Duration::from_millis(number(&options[0]));
         if name.ends_with(b"EXTEND") {
             let hold = state.entries.iter_mut().find(|it| is_own(it) && it.token.is_some());
             let Some(hold) = hold else { return Ok(Value::Int(0)) };
-            hold.until =
-                if option("EXACT").is_some() { after(0) } else { after(0).max(hold.until) };
+            self.lease(hold, if option("EXACT").is_some() { until } else { until.max(hold.until) });
             return Ok(Value::Int(1));
         }
         let index = state.entries.iter().position(is_own).unwrap_or(state.entries.len());
@@ -129,37 +132,49 @@ impl Server {
                 None => 1,
             };
             let owner = owner.clone();
-            let until = BootTime::now();
-            state.entries.push(Entry { keys: keys.to_vec(), owner, limit, token: None, until });
+            let keys = keys.to_vec();
+            state.entries.push(Entry { keys, owner, limit, token: None, until, timer: None });
         }
-        if state.entries[index].token.is_none() && state.admits(index) {
+        let has_room = keys.iter().all(|key| state.admitted(key).any(is_own));
+        if state.entries[index].token.is_none() && has_room {
             state.last_token += 1;
             state.entries[index].token = Some(state.last_token);
         }
         let token = state.entries[index].token;
         match (token, option("QUEUE")) {
-            (Some(_), _) => state.entries[index].until = after(0),
-            (None, Some(queue)) => state.entries[index].until = after(queue + 1),
+            (Some(_), _) => self.lease(&mut state.entries[index], until),
+            // A position lasts as long as a lease, so that it survives a jump of the clock too.
+            (None, Some(_)) => state.entries[index].until = until,
             (None, None) if is_new => _ = self.remove(&mut state, is_own),
             (None, None) => {}
         }
         Ok(token.map_or(Value::Nil, Value::Int))
     }
 
+    fn lease(self: &Arc<Self>, hold: &mut Entry, until: BootTime) {
+        let server = Arc::downgrade(self);
+        hold.until = until;
+        hold.timer = Some(Background::spawn(async move {
+            tokio::time::sleep(until.left()).await;
+            let Some(server) = server.upgrade() else { return };
+            drop(server.state());
+        }));
+    }
+
     /// Locks the state, and removes what has expired.
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = lock(&self.state);
-        self.remove(&mut state, |entry| entry.until.is_over());
+        let now = Clock::Runtime.now();
+        self.remove(&mut state, |entry| entry.until <= now);
         state
     }
 
     /// Returns the entries that it has removed, and wakes the waiters that can now get their locks.
     fn remove(&self, state: &mut State, matches: impl Fn(&Entry) -> bool) -> Vec<Entry> {
-        let (removed, rest): (Vec<_>, _) = state.entries.drain(..).partition(matches);
-        state.entries = rest;
-        for (index, entry) in state.entries.iter().enumerate() {
-            if !removed.is_empty() && entry.token.is_none() && state.admits(index) {
-                self.channels.listeners.wake(&entry.owner);
+        let removed: Vec<_> = state.entries.extract_if(.., |entry| matches(entry)).collect();
+        for key in removed.iter().flat_map(|entry| &entry.keys) {
+            for waiter in state.admitted(key).filter(|entry| entry.token.is_none()) {
+                self.channels.listeners.wake(&waiter.owner);
             }
         }
         removed

@@ -50,7 +50,7 @@ impl Drop for Request {
         };
         if let Some(command) = command {
             for master in self.lock.client.router().masters_of(&self.lock.keys[0]) {
-                let sent = master.exit.send(&master.server, &command, master.opener.usual_time());
+                let sent = master.exit.send(&master.server, &command, master.opener.fastest() * 2);
                 if let (Err(error), Some(hold)) = (sent, self.hold.get()) {
                     hold.log_failed_release(&error);
                 }

@@ -4,15 +4,15 @@
 //! `redis` needs permission for CLUSTER SLOTS, and has no connection for a single `SESSION`.
 
 use crate::blockers::Blockers;
-use crate::clock::{BootTime, sleep_until};
-use crate::cluster::{ask_in_turn, redirection};
+use crate::clock::{BootTime, Clock, sleep_until};
+use crate::cluster::{Shards, ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
 use crate::error::{Error, ErrorKind};
 use crate::master::{Lane, Master, Route};
 use crate::memory_server;
 use crate::mutex::lock;
 use crate::opener::Opener;
-use crate::slot::{Slot, slot_of};
+use crate::slot::{Slot, number_of, slot_of};
 use redis::{Cmd, ConnectionInfo, Value};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -68,6 +68,8 @@ pub(crate) struct Router {
     nodes: Mutex<Vec<Arc<Master>>>,
     /// The master of each slot. `None` stands for all other slots, and all keys outside a cluster.
     masters: Mutex<HashMap<Option<Slot>, Arc<Master>>>,
+    /// What the latest search has learned of a cluster.
+    shards: Mutex<Shards>,
     latest_search: Arc<tokio::sync::Mutex<Option<Search>>>,
     /// The master that the sentinels have named last. It stays in use while they name no master.
     named: watch::Sender<Option<Arc<Master>>>,
@@ -93,6 +95,7 @@ impl Router {
             nodes: Mutex::new(seeds.clone()),
             seeds,
             masters: Mutex::new(HashMap::new()),
+            shards: Mutex::default(),
             latest_search: Arc::new(tokio::sync::Mutex::new(None)),
             named: watch::Sender::new(None),
         })
@@ -102,7 +105,7 @@ impl Router {
         matches!(self.topology, Topology::Quorum)
     }
 
-    pub fn memory(&self) -> Option<&memory_server::Server> {
+    pub fn memory(&self) -> Option<&Arc<memory_server::Server>> {
         if let Topology::Memory(server) = &self.topology { Some(server) } else { None }
     }
 
@@ -126,9 +129,13 @@ impl Router {
         self.is_managed() || lock(&self.nodes).iter().any(|node| node.has_connected())
     }
 
-    /// Returns how long even a short wait lasts while its connection opens.
-    pub fn allowance(&self) -> Duration {
-        if self.is_managed() { Duration::ZERO } else { self.opener.allowance() }
+    pub fn clock(&self) -> Clock {
+        if self.memory().is_some() { Clock::Runtime } else { Clock::System }
+    }
+
+    /// Returns until when a wait with this `end` lasts while its connection opens.
+    pub fn prolong(&self, end: BootTime) -> BootTime {
+        if self.is_managed() || self.memory().is_some() { end } else { self.opener.prolong(end) }
     }
 
     pub fn slot(&self, key: &[u8]) -> Option<Slot> {
@@ -141,13 +148,17 @@ impl Router {
         route: Route<'_>,
         command: &Cmd,
     ) -> Result<RawReply, Error> {
-        let sent = BootTime::now();
+        let sent = self.clock().now();
         if let Some(server) = self.memory() {
             return Ok(RawReply { sent, value: server.execute(command)?, master: None });
         }
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
-            let reply = command.query_async(&mut manager.clone()).await;
+            (route.on_send)();
+            // A manager need not have a timeout, and does not show whether its connection answers.
+            let limit = Duration::from_secs(if route.lane == Lane::Guards { u64::MAX } else { 10 });
+            let reply = timeout(limit, command.query_async(&mut manager.clone())).await;
+            let reply = reply.map_err(|_| Error::no_server())?;
             let value = reply.map_err(|it| Error::from_redis("connection manager", it))?;
             return Ok(RawReply { sent, value, master: None });
         }
@@ -157,7 +168,9 @@ impl Router {
         }
         let mut master = match self.known(slot) {
             Some(master) => master,
-            None => self.search(Reason::Trouble).await?,
+            None => {
+                self.search(Reason::Trouble).await.map(|any| self.listed(slot).unwrap_or(any))?
+            }
         };
         let mut redirections = 0;
         let mut is_asking = false;
@@ -228,6 +241,7 @@ impl Router {
                 connection = master.connection(&lazy, route).await?;
             }
         }
+        (route.on_send)();
         let sent = BootTime::now();
         let reply = self.exchange(master, &connection, route, command, is_asking).await;
         let value = self.judge(master, &connection, route.lane, reply)?;
@@ -242,8 +256,8 @@ impl Router {
         lane: Lane,
         reply: Result<Value, Error>,
     ) -> Result<Value, Error> {
-        if reply.as_ref().err().is_none_or(|error| error.code().is_some()) {
-            self.opener.set_silent(false);
+        if reply.as_ref().err().is_none_or(|error| !matches!(error.code(), None | Some("MOVED"))) {
+            self.opener.set_replied();
         }
         // Only a guarded command needs to know what a replaced master has done.
         let is_replaced = self.named.borrow().as_ref().is_some_and(|it| !Arc::ptr_eq(it, master));
@@ -276,9 +290,12 @@ impl Router {
             silence = connection.silent(patience) => silence.on_idle_connection(was_idle),
         };
         master.set_aside(connection, patience);
-        self.opener.set_silent(true);
         self.forget(self.slot(route.key));
-        if route.lane == Lane::Requests || was_idle { Err(silence) } else { reply.await }
+        if route.lane == Lane::Requests || route.is_release || was_idle {
+            return Err(silence);
+        }
+        (route.on_silence)();
+        reply.await
     }
 
     fn known(&self, slot: Option<Slot>) -> Option<Arc<Master>> {
@@ -287,6 +304,14 @@ impl Router {
         }
         let masters = lock(&self.masters);
         masters.get(&slot).or_else(|| masters.get(&None)).cloned()
+    }
+
+    /// Saves each try a redirection while a master is down. An address that has never worked does
+    /// not count, because a node behind NAT can list a wrong one for itself.
+    fn listed(&self, slot: Option<Slot>) -> Option<Arc<Master>> {
+        let slot = number_of(slot?)?.into();
+        let (_, server) = lock(&self.shards).iter().find(|(it, _)| it.contains(&slot))?.clone();
+        Some(self.node(server)).filter(|master| master.has_connected())
     }
 
     /// Returns the servers of a key, as far as they are known without a search.
@@ -370,6 +395,7 @@ impl Router {
         for server in view.others {
             self.node(server);
         }
+        *lock(&self.shards) = view.shards;
         Ok(view.node)
     }
 

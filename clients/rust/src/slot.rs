@@ -13,6 +13,14 @@ pub(crate) fn slot_of(_key: &[u8]) -> Slot {
     Slot::for_key(_key)
 }
 
+/// The crate `redis` does not tell the number of a slot.
+pub(crate) fn number_of(_slot: Slot) -> Option<u16> {
+    #[cfg(feature = "cluster")]
+    return (0..16_384).find(|number| Slot::new(*number) == Some(_slot));
+    #[cfg(not(feature = "cluster"))]
+    None
+}
+
 /// Returns a hash tag of the slot. A key cannot serve as one, because it may contain a brace.
 pub(crate) fn tag_of(slot: Slot) -> u32 {
     static TAGS: LazyLock<HashMap<Slot, u32>> = LazyLock::new(|| {

@@ -7,10 +7,9 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind};
 use crate::listeners::{Listeners, NEXT};
 use crate::mutex::lock;
-use crate::opener::Opener;
 use crate::owner::Owner;
 use crate::slot::{Slot, tag_of};
-use redis::{ConnectionInfo, Value};
+use redis::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,7 +18,7 @@ use tokio::time::sleep;
 
 /// The pause before a command is repeated, if no message will say when to repeat it.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
-/// The interval at which a subscription is checked.
+/// The interval at which a subscription is checked. A client at rest checks it at its next request.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How long the client stops requesting a topic that the server has refused. An operator may change
 /// the permissions, or upgrade the module.
@@ -71,6 +70,12 @@ impl Channels {
         })
     }
 
+    /// Returns the pause after a temporary error. It grows with the client's crowd, because all
+    /// owners meet the same errors.
+    pub fn error_pause(&self) -> Duration {
+        POLL * (self.listeners.owners() / 16).clamp(1, 60) as u32
+    }
+
     pub fn suspend(&self, topic: Topic) {
         let until = BootTime::now() + SUSPENSION;
         lock(&self.refused_until)[usize::from(topic == Topic::Losses)] = Some(until);
@@ -85,10 +90,9 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    pub fn start(endpoint: &Endpoint, channels: &Arc<Channels>) -> Self {
+    pub fn start(endpoint: &Arc<Endpoint>, channels: &Arc<Channels>) -> Self {
         let (wishes, received) = mpsc::unbounded_channel();
-        let opener = Arc::clone(&endpoint.opener);
-        let task = serve(endpoint.server.clone(), opener, Arc::clone(channels), received);
+        let task = serve(Arc::clone(endpoint), Arc::clone(channels), received);
         Self { wishes, known: HashMap::new(), _task: Background::spawn(task) }
     }
 
@@ -124,8 +128,7 @@ pub(crate) async fn missed(since: &mut Option<Since>, asked: BootTime) {
 /// Serves one connection until it fails. The owners that listened on it then repeat their commands,
 /// and subscribe on the server that replies. So subscriptions follow failovers and moving slots.
 async fn serve(
-    server: ConnectionInfo,
-    opener: Arc<Opener>,
+    endpoint: Arc<Endpoint>,
     channels: Arc<Channels>,
     mut wishes: mpsc::UnboundedReceiver<Wish>,
 ) {
@@ -135,8 +138,15 @@ async fn serve(
             listeners.receive(text);
         }
     };
-    let open = || opener.open(&server, receive.clone());
-    let mut connection = match open().await {
+    let open_after = |pause| {
+        let opening = endpoint.open(receive.clone());
+        let listeners = &channels.listeners;
+        async move {
+            listeners.in_use_after(pause).await;
+            opening.await
+        }
+    };
+    let mut connection = match endpoint.open(receive.clone()).await {
         Ok(connection) => connection,
         // While this task lasts, no owner starts another one. So the sleep spaces the tries.
         Err(error) if error.kind() == ErrorKind::Unavailable => return sleep(BACK_OFF).await,
@@ -163,13 +173,15 @@ async fn serve(
                 }
                 reply
             }
-            () = sleep(HEARTBEAT) => connection.call(&redis::cmd("PING"), PATIENCE).await,
+            () = channels.listeners.in_use_after(HEARTBEAT) => {
+                connection.call(&redis::cmd("PING"), PATIENCE).await
+            }
         };
         match reply {
             Err(error) if error.is_late() => {
                 // The owners ask again, and find out whether the master has changed.
                 subscribed.clear();
-                if let Some(successor) = outlast_silence(&connection, open).await {
+                if let Some(successor) = outlast_silence(&connection, open_after).await {
                     connection = successor;
                 }
             }
@@ -183,21 +195,16 @@ async fn serve(
 /// Waits until a silent connection replies or breaks, or returns a new one that has opened first.
 async fn outlast_silence<F: Future<Output = Result<Connection, Error>>>(
     silent: &Connection,
-    open: impl Fn() -> F,
+    open_after: impl Fn(Duration) -> F,
 ) -> Option<Connection> {
     let ping = redis::cmd("PING");
     let mut reply = std::pin::pin!(silent.send(&ping, false));
     let mut pause = Duration::ZERO;
     loop {
-        let opening = open();
-        let opening = async {
-            sleep(pause).await;
-            opening.await
-        };
         tokio::select! {
             biased;
             _ = &mut reply => return None,
-            opened = opening => match opened {
+            opened = open_after(pause) => match opened {
                 Ok(successor) => return Some(successor),
                 Err(_) => pause = BACK_OFF,
             },

@@ -115,7 +115,8 @@ mod tests {
 
     #[test]
     fn a_lease_is_valid_for_its_ttl_less_the_drift() {
-        let valid = |ttl_ms| valid_until(BootTime(Duration::ZERO), Duration::from_millis(ttl_ms)).0;
+        let start = BootTime::now();
+        let valid = |ttl_ms| valid_until(start, Duration::from_millis(ttl_ms)).0 - start.0;
         assert_eq!(valid(30_000), Duration::from_millis(29_698));
         assert_eq!(valid(1_000), Duration::from_millis(988));
         assert_eq!(valid(2), Duration::ZERO);

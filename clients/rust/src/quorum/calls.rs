@@ -1,5 +1,6 @@
 //! Sends the commands of a quorum, and collects their replies.
 
+use crate::connection::Connection;
 use crate::error::Error;
 use crate::master::{Lane, Master};
 use crate::request::Request;
@@ -19,16 +20,19 @@ const MAX_SILENCE: Duration = Duration::from_millis(300);
 type CallResult = Result<Value, Error>;
 pub(super) type Call = Pin<Box<dyn Future<Output = CallResult> + Send>>;
 
+pub(super) async fn connect(node: &Master) -> Result<Arc<Connection>, Error> {
+    node.choose(Lane::Quorum).connect(&node.endpoint, RECONNECT_PAUSE).await
+}
+
 /// Sends a command. Gives up if the connection is silent although the server accepts a new one, for
 /// example behind a firewall. The connection to a server that hangs is kept, so that its requests
 /// stay in order.
 pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
-    let lazy = node.choose(Lane::Quorum);
-    let connection = lazy.connect(&node.endpoint, RECONNECT_PAUSE).await?;
+    let connection = connect(node).await?;
     let dead = async {
         let silence = connection.silent(MAX_SILENCE).await;
         let _alone = node.probe.lock().await;
-        while connection.is_usable() && node.opener.open(&node.server, |_| {}).await.is_err() {
+        while connection.is_usable() && node.open(|_| {}).await.is_err() {
             connection.silent(MAX_SILENCE).await;
         }
         connection.retire();

@@ -30,7 +30,7 @@
 //! - Report [`Event::Timer`] at the time that [`Attempt::timer`] returns.
 //! - Stop using the lock at [`Attempt::valid_until`], even if the phase is not [`Phase::Lost`] yet.
 
-use crate::clock::BootTime;
+use crate::clock::{BootTime, Clock};
 use crate::token::Token;
 use crate::validity::{Loss, valid_until};
 use std::time::Duration;
@@ -163,7 +163,7 @@ impl Attempt {
         match self.phase {
             Phase::Acquiring => self.valid_until.min(self.deadline),
             Phase::Held(_) => self.valid_until.min(self.next_round()),
-            Phase::Failed { .. } | Phase::Lost(_) => BootTime(Duration::MAX),
+            Phase::Failed { .. } | Phase::Lost(_) => BootTime(Duration::MAX, Clock::System),
         }
     }
 

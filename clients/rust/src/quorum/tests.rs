@@ -16,7 +16,7 @@ fn held(number: i64) -> Reply {
 }
 
 fn at(ms: u64) -> BootTime {
-    BootTime(Duration::from_millis(ms))
+    BootTime(Duration::from_millis(ms), crate::clock::Clock::System)
 }
 
 /// A simulated attempt to acquire a lock on three servers with the proposed token 7.

@@ -2,7 +2,9 @@
 
 use super::nodes::{Nodes, client_on};
 use super::support::{Proxy, Server, now};
-use super::{KEY, LONG, SECOND, SHORT, WAIT, expect_extension, kind_of, release, seat, until};
+use super::{
+    KEY, LONG, SECOND, SHORT, WAIT, client_of, expect_extension, kind_of, release, seat, until,
+};
 use redis_lock_client::ErrorKind;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,4 +99,25 @@ async fn a_guarded_command_runs_once_after_a_proxy_has_forgotten_its_connection(
     let reply = tokio::time::timeout(WAIT, guard.guard::<i64>(&increment)).await;
     assert_eq!(reply.expect("a reply").expect("the lock is held"), 2);
     assert_eq!(client.text("GET count"), "2");
+}
+
+#[test]
+fn the_releases_after_the_end_of_a_runtime_share_a_connection() {
+    let server = Server::start();
+    let mut client = server.client();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let locks = client_of(server.port());
+    let acquire = |key: u32| runtime.block_on(locks.lock(key.to_string()).ttl(LONG).acquire());
+    let guards = Vec::from_iter((0..100).map(acquire));
+    drop(runtime);
+    let last_id = || server.client().text("CLIENT INFO");
+    let number = |info: String| info.split(['=', ' ']).nth(1)?.parse::<u32>().ok();
+    let before = number(last_id()).expect("an ID");
+    let start = now();
+    drop(guards);
+    // A server that is silent for 250 ms gets the other releases in another way, or not at all.
+    if start.elapsed() < SECOND / 4 {
+        assert!(number(last_id()) < Some(before + 20));
+        assert!(!client.exists("99"));
+    }
 }

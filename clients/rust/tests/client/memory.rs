@@ -3,6 +3,7 @@
 
 use super::{LONG, SECOND, WAIT, kind_of};
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Lock, MemoryLocks};
+use tokio::time::{Instant, timeout};
 
 async fn take(lock: Lock) -> Guard {
     lock.try_acquire().await.expect("a free lock")
@@ -100,4 +101,53 @@ fn the_test_in_the_readme_is_in_this_file() {
     let (_, section) = page.split_once("## Test your code").expect("the section");
     let example = section.split("```").nth(1).and_then(|block| block.strip_prefix("rust"));
     assert!(include_str!("memory.rs").contains(example.expect("an example")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_follows_the_paused_clock() {
+    let locks = MemoryLocks::new();
+    let _held = take(locks.lock("k")).await;
+    let start = Instant::now();
+    let result = timeout(WAIT, locks.lock("k").wait(SECOND * 5).acquire()).await;
+    assert_eq!(kind_of(result.expect("the wait ends")), Some(ErrorKind::NotAcquired));
+    assert_eq!(start.elapsed().as_secs(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_least_and_at_most_follow_the_paused_clock() {
+    let locks = MemoryLocks::new();
+    let time = SECOND * 40 + SECOND / 4;
+    let start = Instant::now();
+    token_of(locks.lock("k").at_least(time)).await;
+    let hung = timeout(WAIT, locks.lock("k").at_most(time).acquire()).await.expect("an end");
+    timeout(WAIT, token_of(locks.lock("k"))).await.expect("an end");
+    assert!(start.elapsed().abs_diff(time * 2) < SECOND / 100, "{:?}", start.elapsed());
+    assert!(hung.expect("a grant").is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_jump_of_the_paused_clock_costs_no_lock() {
+    let locks = MemoryLocks::new();
+    let held = take(locks.lock("k")).await;
+    tokio::time::advance(LONG).await;
+    expect_taken(locks.lock("k")).await;
+    assert_eq!(kind_of(held.release().await), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thousand_waiters_are_served_in_order_without_polling() {
+    let locks = MemoryLocks::new();
+    let held = take(locks.lock("k")).await;
+    let waiters = Vec::from_iter((0..1_000).map(|_| tokio::spawn(token_of(locks.lock("k")))));
+    // The runtime parks once for each moment at which a timer fires.
+    let parks = || tokio::runtime::Handle::current().metrics().worker_park_count(0);
+    let before = parks();
+    tokio::time::sleep(SECOND * 10).await;
+    assert!(parks() - before < 150, "{}", parks() - before);
+    let start = Instant::now();
+    drop(held);
+    for (token, waiter) in (2..).zip(waiters) {
+        assert_eq!(waiter.await.ok(), Some(token));
+    }
+    assert!(start.elapsed().is_zero());
 }

@@ -1,8 +1,8 @@
 //! Tests locks on a majority of independent servers.
 
-use super::nodes::Nodes;
+use super::nodes::{Nodes, client_on};
 use super::support::{Server, compile, now};
-use super::{KEY, SECOND, SHORT, expect_extension, kind_of, release, until};
+use super::{KEY, LONG, SECOND, SHORT, expect_extension, kind_of, release, until};
 use redis_lock_client::ErrorKind;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,4 +137,16 @@ fn threads_with_their_own_runtimes_can_share_a_client() {
     for runtime in runtimes.iter().chain(&runtimes) {
         runtime.block_on(async { release(lock.acquire().await.expect("a free lock")).await });
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_has_got_no_request_gets_no_release() {
+    let mut servers = [(); 3].map(|()| Server::start());
+    let locks = client_on(servers.iter().map(Server::port));
+    servers[0].kill();
+    for _ in 0..50 {
+        release(locks.lock(KEY).ttl(LONG).acquire().await.expect("a majority")).await;
+    }
+    let runtime = tokio::runtime::Handle::current().metrics();
+    until("no task repeats a release", || runtime.num_alive_tasks() < 25);
 }
