@@ -1,6 +1,7 @@
 import asyncio
 import inspect
 import logging
+import signal
 import sys
 import textwrap
 from collections.abc import Callable, Iterator
@@ -27,6 +28,12 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         return None
     asyncio.run(test(**{name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}))
     return True
+
+
+@pytest.fixture(autouse=True)
+def no_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The alarm of pytest-timeout would keep the main thread from sending its own commands."""
+    monkeypatch.setattr(signal, "getitimer", lambda _: (0, 0))
 
 
 @pytest.fixture

@@ -149,6 +149,7 @@ def main() -> None:
         patch.object(time, "clock_gettime", fake_clock.now),
         patch.object(time, "sleep", fake_clock.sleep),
         patch.object(threading, "Thread", fake_clock.Thread),
+        patch.object(threading, "main_thread", threading.current_thread),  # Only that thread is interrupted.
         patch.object(Wakeup, "wait", await_wakeup),
     ):
         for line in sys.stdin:

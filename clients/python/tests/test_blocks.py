@@ -2,6 +2,7 @@
 
 import asyncio
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -20,7 +21,8 @@ ENDLESS_BLOCKS = f"redislock._wait.Wait._block_ms = lambda _: {LONG * 1000}"
 
 @pytest.fixture(autouse=True)
 def endless_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine, a test could miss a block of half a second."""
+    """On a busy machine, a test could miss a block of half a second, or let a blocker become idle."""
+    monkeypatch.setattr("redislock._connection.IDLE_AFTER", LONG)
     monkeypatch.setattr("redislock._wait.Wait._block_ms", lambda _: LONG * 1000)
 
 
@@ -80,14 +82,16 @@ async def test_a_task_is_granted_cancelled_and_closed(server: Server, library: A
     occupy(server)
     waiter = asyncio.create_task(locks.acquire("k"))
     assert await asyncio.to_thread(make_next, server) == first
-    waiter.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        await waiter
+    asyncio.get_running_loop().call_later(0.15, waiter.cancel)
+    time.sleep(0.2)  # A timer of the block is due in the same turn of the loop.
+    await asyncio.wait([waiter], timeout=30)
+    assert waiter.cancelled()
     await asyncio.to_thread(eventually, "it has left", lambda: not server.waiters("k"))
 
     occupy(server)
     waiter = asyncio.create_task(locks.acquire("k"))
     await asyncio.to_thread(make_next, server)
+    assert first in {client["id"] for client in server.client.client_list()}
     await locks.close()
     with pytest.raises(LockError, match="closed"):
         await waiter
@@ -125,6 +129,25 @@ def test_a_signal_ends_a_block_on_a_full_server(run: Run, server: Server, start:
     assert process.wait() == -number
     eventually("it cancels", lambda: server.client.info("commandstats")["cmdstat_lock.release"]["calls"] > 1)
     assert server.waiters("k") == 0
+
+
+def test_the_exception_of_a_handler_ends_a_block(run: Run, server: Server) -> None:
+    occupy(server)
+    process = run(f"""
+        {ENDLESS_BLOCKS}
+        def on_signal(*_):
+            raise TimeoutError("time limit")
+        signal.signal(signal.SIGUSR1, on_signal)
+        try:
+            locks.acquire("k")
+        except TimeoutError as error:
+            print(error)
+        input()
+        """)
+    make_next(server)
+    process.process.send_signal(signal.SIGUSR1)
+    process.read("time limit")
+    eventually("it has left", lambda: not server.waiters("k"))
 
 
 def test_a_forked_child_blocks_on_a_connection_of_its_own(run: Run, server: Server) -> None:

@@ -185,6 +185,30 @@ def test_unused_client_leaves_nothing(run: Run, server: Server) -> None:
     eventually("its connections close", lambda: server.client.info()["connected_clients"] == 1)
 
 
+@pytest.mark.parametrize("library", [redis, redis.asyncio])
+async def test_an_outage_leaves_no_backlog(library: Any, server: Server) -> None:
+    class Counted(library.Connection):  # type: ignore[misc]
+        def connect(self) -> Any:
+            openings.append(time.monotonic())
+            return super().connect()
+
+    openings: list[float] = []
+    pool = library.ConnectionPool(connection_class=Counted, host=HOST, port=server.port)
+    locks = AsyncLocks(library.Redis(connection_pool=pool), ttl=LONG, wait=0)
+    await (await locks.acquire("k")).release()
+    server.kill()
+    for number in range(200):
+        with pytest.raises((redis.ConnectionError, redis.TimeoutError)):
+            await locks.acquire(f"order:{number}")
+    assert len(locks._runtime().requests) < 10, "requests that were never sent are being released"
+    assert len(openings) < 20 + 40 * (openings[-1] - openings[0])
+    await locks.close()
+
+
+def test_an_unset_timeout_is_that_of_the_library() -> None:
+    assert Locks(redis.from_url("redis://"))._connector.opening_time == Locks(redis.Redis())._connector.opening_time
+
+
 def test_unusable_clients(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     server.kill()
     with pytest.raises(redis.ConnectionError):

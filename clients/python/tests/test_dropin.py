@@ -42,6 +42,22 @@ def test_timing(make: Any) -> None:
         eventually("nobody extends it", lambda: not lock.locked())
 
 
+def test_a_replaced_script_causes_one_warning(server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    class OwnRelease(redislock.Lock):
+        LUA_RELEASE_SCRIPT = "return 1"
+
+    server.client.lock("k")  # The original registers its scripts in the base class.
+    with server.client.lock("k", 600, lock_class=OwnRelease) as lock:
+        assert lock.extend(1)
+        assert "lua_" not in caplog.text
+        lock.lua_extend = server.client.register_script("return 1")
+        assert lock.extend(600, replace_ttl=True)
+        assert "lua_" not in caplog.text, "the cure for RedBeat ends the warning"
+        for _ in range(2):
+            assert lock.extend(1)
+    assert [caplog.text.count(word) for word in ("lua_extend", "replace_ttl=True", "lua_release")] == [1, 1, 1]
+
+
 def test_extend(make: Any, server: Server) -> None:
     def hundreds_left() -> Any:
         ours = server.call("TYPE", "k") != "string"

@@ -52,6 +52,20 @@ def test_a_release_that_waits_for_a_replica_holds_up_no_other(run: Run, server: 
     assert server.waiters("k") == 0
 
 
+def test_an_acl_without_transactions_causes_no_warning(run: Run, server: Server) -> None:
+    server.call("ACL", "SETUSER", "default", "-multi", "-exec")
+    process = run("""
+        sys.stderr, redislock._exit.MASTER_TIME = sys.stdout, 30
+        locks.acquire("k")
+        threading.Thread(target=locks.acquire, args=["k"], daemon=True).start()
+        input()
+        """)
+    eventually("it waits", lambda: server.waiters("k"))
+    process.send("exit")
+    process.read("(end of output)")
+    eventually("released", lambda: server.call("DBSIZE") == 0)
+
+
 @pytest.mark.parametrize("end", SLOW_ENDS, ids=["signal", "exit"])
 def test_no_release_while_a_thread_works(run: Run, server: Server, end: str) -> None:
     process = run(f"""

@@ -6,12 +6,14 @@ import itertools
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from types import FrameType
 from typing import Any
 
 import pytest
+import redis.asyncio
 from conftest import LONG, Run
 from servers import Server, eventually
 
@@ -19,8 +21,8 @@ from redislock import AsyncLocks, LockLost, Locks, MemoryLocks
 from redislock._native import start_thread
 
 
-class Limit(BaseException):
-    """The exception of a signal handler."""
+class Limit(RuntimeError):
+    """The exception of a signal handler. The time limits of Celery and RQ are ordinary exceptions too."""
 
 
 def at_each_line(work: Callable[[int], None], interruption: Callable[[int], None]) -> int:
@@ -99,15 +101,24 @@ def test_a_finalizer_does_not_hold_up_a_thread_of_the_package(server: Server, mo
         locks.close()
 
 
-def test_an_exception_at_any_line_ends_the_extensions(server: Server) -> None:
+@pytest.mark.parametrize("kind", [Limit, SystemExit])
+def test_an_exception_at_any_line_arrives_and_ends_the_extensions(server: Server, kind: type[BaseException]) -> None:
     locks = Locks(server.client, ttl=3, wait=30)
+    under_way: list[str] = []
 
     def work(number: int) -> None:
-        with suppress(Limit, LockLost), locks.lock(f"job:{number}"):
-            pass
+        try:
+            with locks.lock(f"job:{number}") as hold:
+                hold.guard("DEL", "data")
+        except (kind, LockLost):
+            under_way.clear()
+        assert not under_way
 
     def interrupt(_: int) -> None:
-        raise Limit
+        frame = sys._getframe(2)
+        if not frame.f_code.co_name.startswith("<"):  # Python ignores an exception while it drops a generator.
+            under_way.append(str(frame))
+            raise kind
 
     assert at_each_line(work, interrupt) > 100
     gc.collect()
@@ -115,6 +126,40 @@ def test_an_exception_at_any_line_ends_the_extensions(server: Server) -> None:
     hold = locks.acquire("k", ttl=LONG)
     server.call("DEL", "k")
     assert hold.wait_lost(30), "the threads of the package still work"
+
+
+@pytest.mark.parametrize("step", ["locks.acquire('other')", "hold.guard('DEL', 'data')", "hold.release()"])
+def test_an_alarm_ends_the_wait_for_a_reply(run: Run, step: str) -> None:
+    """redis-py takes a TimeoutError for that of its socket."""
+    run(f"""
+        def on_alarm(*_):
+            raise TimeoutError("alarm")
+        signal.signal(signal.SIGALRM, on_alarm)
+        hold = locks.acquire("k")
+        time.sleep(0.3)
+        client.client_pause(5000)
+        try:
+            signal.setitimer(signal.ITIMER_REAL, 0.2)
+            {step}
+        except TimeoutError as error:
+            print(error)
+        """).read("alarm")
+
+
+async def test_a_timeout_of_the_package_hides_no_cancellation(server: Server) -> None:
+    locks = AsyncLocks(redis.asyncio.Redis(host="127.0.0.1", port=server.port), ttl=LONG)
+    hold = await locks.acquire("k")
+    server.freeze()
+    release = asyncio.create_task(hold.release())
+    for _ in range(20):
+        await asyncio.sleep(0)
+    is_cancelled: list[bool] = []
+    asyncio.get_running_loop().call_later(0.6, lambda: is_cancelled.append(release.cancel()))
+    time.sleep(0.7)  # Both timers are due in the same turn of the loop.
+    await asyncio.sleep(0.01)
+    await asyncio.wait([release])
+    assert is_cancelled == [release.cancelled()]
+    await locks.close()
 
 
 def test_a_slow_signal_handler_does_not_prolong_a_sleep(run: Run) -> None:

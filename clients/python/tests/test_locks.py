@@ -50,7 +50,7 @@ async def test_loss_cancels_the_block(locks: AsyncMemoryLocks, keys: str) -> Non
     assert "was lost" in str(caught.value.__cause__)
     assert await token_of(locks, "a", "b", "c", wait=10)
     if sys.version_info >= (3, 11):
-        assert [task.cancelling() for task in asyncio.all_tasks()] == [0]
+        assert not any(task.cancelling() for task in asyncio.all_tasks())
 
 
 async def test_repeated_cancellation_still_releases(locks: AsyncLocks) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from conftest import LONG
@@ -26,6 +27,23 @@ async def test_waiters_are_served_in_order() -> None:
     reader = asyncio.create_task(token_of(shared=True))
     await first.release()
     assert [first.token, await writer, await reader] == [1, 2, 3]
+
+
+@pytest.mark.parametrize("shared", [False, True])
+async def test_a_crowd_does_not_poll(shared: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def token() -> int:
+        async with locks.lock("k", shared=shared) as hold:
+            return hold.token
+
+    for name in "KEEP", "LISTENING_PAUSE", "LOG_AFTER":
+        monkeypatch.setattr(f"redislock._wait.{name}", LONG)
+    locks = AsyncMemoryLocks(ttl=LONG)
+    router = locks._runtime().router
+    monkeypatch.setattr(router, "try_send", send := Mock(wraps=router.try_send))
+    await (await locks.acquire("k", at_least=1)).release()  # The end of this lease must wake the first waiter.
+    tokens = await asyncio.wait_for(asyncio.gather(*(token() for _ in range(300))), 60)
+    assert shared or tokens == sorted(tokens)
+    assert send.call_count <= 3 * 301
 
 
 def test_keys_shared_holders_and_limits() -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from ._clock import now
-from ._native import start_thread
+from ._native import NoThread, start_thread
 
 T = TypeVar("T")
 
@@ -29,7 +29,7 @@ class Attempt(Generic[T]):
     def start(self) -> None:
         try:
             start_thread(self._run)
-        except RuntimeError:  # The system is at its limit of threads.
+        except NoThread:  # The system is at its limit of threads.
             self._run()
 
     def _run(self) -> None:

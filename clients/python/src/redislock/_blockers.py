@@ -7,12 +7,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from ._background import Timer
 from ._client import Connector, time_limit
 from ._clock import now
-from ._connection import GLANCE, Call, Connection
+from ._connection import GLANCE, IDLE_AFTER, Call, Connection
 from ._errors import keeps_connection
 from ._master import Master
-from ._native import start_thread
+from ._native import NoThread, start_thread
 
 MOST_BLOCKERS = 8  # for all masters and loops together
 REFUSED_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
@@ -25,6 +26,7 @@ class Blocker:
 
     connection: Connection  # exists once it is open
     lifetime: AsyncGenerator[None]  # only in a loop; closing it closes the connection
+    plan = 0  # of the timer, which closes it when it is idle
 
     def __init__(self, master: Master, loop: Loop) -> None:
         self.master = master
@@ -32,9 +34,8 @@ class Blocker:
 
     @property
     def is_usable(self) -> bool:
-        """False if it is outdated, or if any connection to its master has failed or been silent since its reply."""
-        health = self.master.health
-        return health.allows(self.connection) and not health.suspects(self.connection)
+        """False if it is idle or outdated, or if a connection to its master has failed or been silent since."""
+        return self.master.health.trusts(self.connection)
 
 
 class BlockedCall(Call):
@@ -43,10 +44,11 @@ class BlockedCall(Call):
     def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float], blocker: Blocker) -> None:
         super().__init__(key, words, time_left)
         self.blocker = blocker
+        self.patience = time_left  # It outlasts `abandon`: the release ends the block, and the blocker stays open.
 
     @property
     def is_awaited(self) -> bool:
-        return self.time_left() > 0 and not self.blocker.master.health.voids(self.blocker.connection, self)
+        return self.patience() > 0 and not self.blocker.master.health.voids(self.blocker.connection, self)
 
 
 class Blockers:
@@ -56,9 +58,10 @@ class Blockers:
     needed. A waiter that gets none goes on with ordinary requests.
     """
 
-    def __init__(self, connector: Connector) -> None:
+    def __init__(self, connector: Connector, timer: Timer) -> None:
         self.on_opening_ended: Callable[[], None] = lambda: None
         self._connector = connector
+        self._timer = timer
         self._unused: list[Blocker] = []
         # The references are weak, because a signal handler can raise between taking a blocker and giving it back.
         self._all: weakref.WeakSet[Blocker] = weakref.WeakSet()
@@ -86,7 +89,7 @@ class Blockers:
         opening = self._openings.setdefault((master, loop), blocker)  # It is the one of whoever has come first.
         if opening is not blocker:
             return True
-        with suppress(RuntimeError):  # No thread can start now.
+        with suppress(NoThread):
             if self._admit(blocker):
                 if loop:
                     self._start(self._connect_async(blocker))
@@ -102,10 +105,10 @@ class Blockers:
         blocker = call.blocker
         raw = blocker.connection.raw
         try:
-            if not call.is_awaited:
+            if not call.is_awaited or call.time_left() <= 0:
                 raise self._connector.silence()
             raw.send_command(*call.begin(blocker.master.address))
-            while not raw.can_read(call.glance()):
+            while not raw.can_read(max(0, min(GLANCE, call.patience()))):
                 if not call.is_awaited:
                     raise self._connector.silence()
             reply = raw.read_response()
@@ -115,28 +118,42 @@ class Blockers:
         return self._accept(call, reply)
 
     async def exchange_async(self, call: BlockedCall) -> Any:
-        blocker = call.blocker
-        raw = blocker.connection.raw
         try:
-            async with time_limit(call.time_left()):
-                await raw.send_command(*call.begin(blocker.master.address))
-            reply = await self._read_async(call)
+            async with time_limit(call.patience()):
+                await call.blocker.connection.raw.send_command(*call.begin(call.blocker.master.address))
         except BaseException as error:
-            self._end_with(blocker, error)
+            self._end_with(call.blocker, error)
             raise
-        return self._accept(call, reply)
+        try:
+            return await self._read_async(call)
+        except asyncio.CancelledError:
+            self._start(self._drain(call))
+            raise
+
+    async def _drain(self, call: BlockedCall) -> None:
+        with suppress(Exception):
+            await self._read_async(call)
 
     async def _read_async(self, call: BlockedCall) -> Any:
         """Reads in short turns, because nothing tells this task that the call is no longer awaited."""
-        while call.is_awaited:
-            with suppress(asyncio.TimeoutError):
-                async with time_limit(min(GLANCE, call.time_left())):
-                    return await call.blocker.connection.raw.read_response(disconnect_on_error=False)
-        raise self._connector.silence()
+        try:
+            while call.is_awaited:
+                with suppress(asyncio.TimeoutError):
+                    async with time_limit(min(GLANCE, call.patience())):
+                        reply = await call.blocker.connection.raw.read_response(disconnect_on_error=False)
+                    break
+            else:
+                raise self._connector.silence()
+        except Exception as error:
+            self._end_with(call.blocker, error)
+            raise
+        return self._accept(call, reply)
 
     def sweep(self) -> None:
-        """Closes the unused blockers that are outdated. Those in use close after their command."""
-        self._close_unused(lambda blocker: not blocker.is_usable)
+        """Closes the unused blockers that are idle or outdated. Those in use close after their command."""
+        for blocker in self._unused.copy():
+            if not blocker.is_usable and self._claim(blocker):
+                self._close(blocker)
 
     def _accept(self, call: BlockedCall, reply: Any) -> Any:
         blocker = call.blocker
@@ -153,9 +170,6 @@ class Blockers:
             self._put_back(blocker)
             return
         self._close(blocker)
-        if isinstance(error, Exception):
-            # Whatever has ended this connection has probably ended the idle ones too.
-            self._close_unused(lambda other: other.master is blocker.master and other.connection.is_idle)
         if isinstance(error, self._connector.library.ConnectionError) and blocker.connection.used_at is None:
             self._record_refusal(blocker)  # Without a handshake, a full server refuses the first command.
 
@@ -164,8 +178,6 @@ class Blockers:
         for task in self._tasks.copy():  # A task of a closed loop never ends, and would keep its blocker counted.
             if task.get_loop().is_closed():
                 self._tasks.discard(task)
-        if len(self._all) >= MOST_BLOCKERS:  # Other masters and loops may no longer need theirs.
-            self._close_unused(lambda other: other.connection.is_idle)
         self._all.add(blocker)  # This comes before the count, so that two threads cannot both get the last one.
         return len(self._all) <= MOST_BLOCKERS
 
@@ -230,14 +242,12 @@ class Blockers:
         return True
 
     def _put_back(self, blocker: Blocker) -> None:
+        self._timer.cancel(blocker.plan)
+        with suppress(NoThread):  # The plan runs when a thread can start.
+            blocker.plan = self._timer.plan(now() + IDLE_AFTER, self.sweep)
         self._unused.append(blocker)
         if not blocker.is_usable:  # This check comes last, so that a sweep in another thread cannot miss the blocker.
             self.sweep()
-
-    def _close_unused(self, should_close: Callable[[Blocker], bool]) -> None:
-        for blocker in self._unused.copy():
-            if should_close(blocker) and self._claim(blocker):
-                self._close(blocker)
 
     def _close(self, blocker: Blocker) -> None:
         if blocker.loop:  # Only that loop may close it. It counts until `_live` has ended.

@@ -13,13 +13,15 @@ import socket
 import sys
 from collections.abc import Awaitable
 from contextlib import suppress
+from functools import cache
 from typing import Any, NamedTuple, Protocol
 
+from ._clock import now
 from ._native import start_thread
 
 # Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs async_timeout.
-_TIMEOUT_MODULE = "asyncio" if sys.version_info >= (3, 11, 3) else "async_timeout"
-time_limit = importlib.import_module(_TIMEOUT_MODULE).timeout
+HAS_ASYNCIO_TIMEOUT = sys.version_info >= (3, 11, 3)
+time_limit = importlib.import_module("asyncio" if HAS_ASYNCIO_TIMEOUT else "async_timeout").timeout
 
 REPLY_TIMEOUT = 3.0
 SHORT_TIMEOUT = 1.0  # while another connection, sentinel or node can be tried
@@ -62,6 +64,11 @@ def library_of(client: object) -> ClientKind:
     raise TypeError(f"expected a client of redis-py or valkey-py, not {kind.__name__}; tests can use MemoryLocks")
 
 
+def errors_of(library: Any) -> tuple[type[Exception], ...]:
+    """Returns what a command can raise. Anything else may come from a signal handler, and must reach the caller."""
+    return getattr(library, f"{library.__name__.title()}Error"), UnicodeError
+
+
 class Connector:
     """Opens connections with the settings of a client."""
 
@@ -75,26 +82,42 @@ class Connector:
         self.has_sentinels = hasattr(self._model, "sentinel_manager")
         if self.has_sentinels and not self._model.is_master:
             raise ValueError("locks need the master: use Sentinel.master_for")
-        settings = own_settings(self._model)
+        settings = self.settings_of(self._model)
         self.timeout: float = min(settings["socket_timeout"], REPLY_TIMEOUT)
-        self.opening_time: float = sum(settings[name] for name in _TIMEOUTS)  # to connect, and for the handshake
+        self.opening_time: float = max(settings[name] for name in _TIMEOUTS)
+        self.fastest_opening = 0.0  # 0 until one has succeeded
+        self.errors = errors_of(self.library)
+
+    def settings_of(self, pool: Any, limit: float = math.inf) -> dict[str, Any]:
+        """Returns all settings of a pool, changed so that a command is sent once, and nothing waits for ever."""
+        settings = {name: it for name, it in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
+        # A client that limits only the time to connect gets a like limit for the handshake.
+        to_connect = settings.get("socket_connect_timeout", _unset_timeout(self.library)) or DEFAULT_TIMEOUT
+        fallback = settings.get("socket_timeout") or max(to_connect, REPLY_TIMEOUT)
+        for name in _TIMEOUTS:
+            settings[name] = min(settings.get(name) or fallback, limit)
+        return {**settings, "protocol": 2}
 
     def connect(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
         """Returns an open connection that blocks. Each step may take as long as the client and `limit` allow."""
         if self.is_async:
             return _SyncConnection(self.connect_async(address, limit, **settings))
-        connection = self._make(address, {**own_settings(self._model, limit), **settings})
+        connection = self._make(address, {**self.settings_of(self._model, limit), **settings})
+        begun_at = now()
         self._open(connection, address)
+        self.fastest_opening = min(self.fastest_opening or math.inf, now() - begun_at)
         return connection
 
     async def connect_async(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
         """Returns an open connection for the running loop. The caller must limit the time of each command."""
-        connection = self._make(address, {**own_settings(self._model, limit), **settings})
+        connection = self._make(address, {**self.settings_of(self._model, limit), **settings})
+        begun_at = now()
         try:
             await self._open(connection, address)
         except BaseException:
             await connection.disconnect(nowait=True)
             raise
+        self.fastest_opening = min(self.fastest_opening or math.inf, now() - begun_at)
         connection.socket_timeout = None
         return connection
 
@@ -126,15 +149,9 @@ def _model_of(client: Any, kind: ClientKind) -> Any:
     return client_of_node(node).connection_pool
 
 
-def own_settings(pool: Any, limit: float = math.inf) -> dict[str, Any]:
-    """Returns all settings of a pool, changed so that a command is sent once, and nothing waits for ever."""
-    settings = {name: value for name, value in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
-    # A client that limits only the time to connect gets a like limit for the handshake.
-    to_connect = settings.get("socket_connect_timeout") or DEFAULT_TIMEOUT
-    fallback = settings.get("socket_timeout") or max(to_connect, REPLY_TIMEOUT)
-    for name in _TIMEOUTS:
-        settings[name] = min(settings.get(name) or fallback, limit)
-    return {**settings, "protocol": 2}
+@cache
+def _unset_timeout(library: Any) -> Any:
+    return library.connection.Connection().socket_connect_timeout
 
 
 class PrivateLoop(asyncio.SelectorEventLoop):

@@ -12,7 +12,7 @@ import redis.lock
 
 from . import _exit, _steps
 from ._caller import BaseLocks
-from ._client import REPLY_TIMEOUT, library_of
+from ._client import REPLY_TIMEOUT, errors_of, library_of
 from ._clock import now
 from ._connection import Call
 from ._errors import NO_MODULE, LockError, code, describe, is_temporary, lacks_module
@@ -41,9 +41,9 @@ class _Extender(BaseLocks):
     def prove(self, key: str, owner: bytes) -> None:
         """Extends a new lock once. The user's client may see other keys than the package does, as after SELECT."""
         request = self._request([key], {}, owner)
-        end = now() + self._connector.opening_time + REPLY_TIMEOUT
+        begun_at = now()
         words = request.command("EXTEND", milliseconds(Settings.ttl))
-        call = Call(request.keys[0], words, lambda: end - now())
+        call = Call(request.keys[0], words, lambda: request.runtime.router.end_of_try(begun_at) - now())
         call.awaits_opening = True
         call = run(request, _steps.send(request, call))
         if not call.result():
@@ -147,7 +147,7 @@ class _Commands:
         try:
             extender.prove(self.name, owner)
         except BaseException:
-            with suppress(Exception):  # The first error says more, and the lease expires.
+            with suppress(*errors_of(self._library)):  # The first error says more, and the lease expires.
                 self._client.execute_command("LOCK.RELEASE", self.name, owner)
             raise
 
@@ -159,6 +159,7 @@ class _Commands:
         return token is not None and bool(self._find(token))
 
     def do_release(self, expected_token: str) -> None:
+        self._check_script("release")
         request = getattr(self.local, "request", None)
         own = self._own(expected_token)
         stopped = None  # the request, if this call has stopped it and so must end it
@@ -209,7 +210,7 @@ class _Commands:
             try:
                 self._client.execute_command("LOCK.RELEASE", self.name, owner)
                 return
-            except Exception as error:
+            except errors_of(self._library) as error:
                 if code(error) == "WRONGTYPE":
                     return
                 if not is_temporary(error, reached=True):
@@ -222,14 +223,25 @@ class _Commands:
             time.sleep(POLL)
 
     def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        if not replace_ttl:
+            self._check_script("extend")
         if not self.timeout or not self._set_lease(additional_time, add=not replace_ttl):
             raise self._not_owned("extend")
         return True
 
     def do_reacquire(self) -> Literal[True]:
+        self._check_script("reacquire")
         if not self._set_lease(self.timeout or 0, add=False):
             raise self._not_owned("reacquire")
         return True
+
+    def _check_script(self, verb: str) -> None:
+        """A program can replace the original's script, or its text. No such script works on a lock of the module."""
+        name = f"LUA_{verb.upper()}_SCRIPT"
+        script = getattr(self, f"lua_{verb}")
+        original = getattr(self._library.lock.Lock, name)
+        if getattr(self, name) != original or (script and getattr(script, "script", None) != original):
+            _warn_once(verb)
 
     def _set_lease(self, seconds: float, *, add: bool) -> bool:
         """Takes two requests, because scripts cannot extend a lease with redislock.confirm-grants."""
@@ -299,6 +311,12 @@ class Lock(_Commands, redis.lock.Lock):
         if is_for_valkey:
             return _valkey_lock()(*arguments, **options)  # type: ignore[no-any-return]
         return super().__new__(cls)
+
+
+@cache
+def _warn_once(verb: str) -> None:
+    advice = ", so extend adds to the lease: pass replace_ttl=True to set it" if verb == "extend" else ""
+    logging.getLogger("redislock").warning("redislock.Lock ignores the replaced script lua_%s%s", verb, advice)
 
 
 @cache

@@ -12,6 +12,23 @@ from typing import Any
 in_own_thread = ContextVar("redislock.in_own_thread", default=False)
 
 
+class NoThread(RuntimeError):
+    """The system is at its limit of threads, or the interpreter ends."""
+
+
+def _is_greenlet() -> bool:
+    return threading.get_ident is not unpatched("threading", "get_ident")
+
+
+def runs_handlers() -> bool:
+    """Tells whether a signal handler can raise in this thread."""
+    return threading.get_ident() == threading.main_thread().ident or _is_greenlet()
+
+
+def expects_alarm() -> bool:
+    return runs_handlers() and hasattr(signal, "getitimer") and signal.getitimer(signal.ITIMER_REAL)[0] > 0
+
+
 def unpatched(module: str, name: str) -> Any:
     """Returns a function of the standard library as it was before gevent replaced it."""
     monkey = sys.modules.get("gevent.monkey")
@@ -25,22 +42,30 @@ def start_thread(job: Callable[[], None]) -> None:
 
     If the new thread received one of these signals, a sleeping main thread would run no handler.
     """
-    is_greenlet = threading.get_ident is not unpatched("threading", "get_ident")
-    if is_greenlet:
+    if _is_greenlet():
         job = partial(_in_greenlet, job)
     thread = threading.Thread(target=partial(_in_own_context, job), name="redislock", daemon=True)
-    if is_greenlet or not hasattr(signal, "pthread_sigmask"):
-        thread.start()
+    if _is_greenlet() or not hasattr(signal, "pthread_sigmask"):
+        _start(thread)
         return
     # A thread inherits the mask of its starter. The old mask is read apart, so that it is known before it changes.
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     try:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGINT])
-        thread.start()
+        _start(thread)
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
     finally:
         # The exception of a signal handler can skip one of the two calls, and SIGTERM would stay blocked.
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _start(thread: threading.Thread) -> None:
+    try:
+        thread.start()
+    except RuntimeError as error:
+        if "thread" in str(error):  # A signal handler can raise this class too.
+            raise NoThread(*error.args) from None
+        raise
 
 
 def _in_own_context(job: Callable[[], None]) -> None:
