@@ -77,7 +77,9 @@ class Network:
         self.commands.append(command)
         if command.owner:
             earlier = self.in_line.setdefault((command.name, command.owner), command)
-            command.is_needless = earlier is not command and command.at - earlier.link.replied_at < ANSWERING_S
+            # After a freeze, the tries that have waited for their handshakes arrive together.
+            has_waited = command.at - earlier.at > ANSWERING_S
+            command.is_needless = has_waited and command.at - earlier.link.replied_at < ANSWERING_S
 
     def depart(self, command: Command) -> None:
         """Waits for the command's turn. The connections take turns, as on a busy server."""

@@ -54,6 +54,8 @@ class Single:
                 rules.remove("+@redislock")
                 rules += [f"+{name}" for name in server.call("COMMAND LIST", "FILTERBY", "PATTERN", "lock.[a-z]*")]
             server.call("ACL", "SETUSER", "app", *rules)
+            with (server.folder / "redis.conf").open("a") as config:  # for a restart
+                print("user app", *rules, file=config)
         self.user = "app"
         self.arguments.update(user="app", password="secret")
 

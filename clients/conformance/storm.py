@@ -1,4 +1,4 @@
-"""A crowd in two workers, and the faults that it meets. The seed decides the calls and the faults, but not the races."""
+"""A crowd in two workers, and the faults that it meets. The seed decides the calls and faults, but no race."""
 
 import random
 import time

@@ -112,8 +112,9 @@ def test_holder_passes_waiters(scene: Scene) -> None:
     holder = crowd.call(worker, "k", ttl=12_000, work=20_000)
     crowd.expect("held", holder)
     network.gap_s = 15 / waiters
-    start_crowd(worker, callers=waiters, key="key:#")
-    crowd.finish()
+    for number in range(waiters):
+        crowd.call(worker, f"key:{number}")
+    crowd.expect("result", holder)
     assert holder.outcome == "ok"
 
     requests = scene.calls("acquire")

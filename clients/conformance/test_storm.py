@@ -23,8 +23,8 @@ COMMANDS_OF_A_CALL = 4
 COMMANDS_A_SECOND = 4
 # A hold may check its lock when a fault begins, and when it ends.
 CHECKS_OF_A_HOLD = 2
-# A worker may replace all its connections in a fault, and try more for each second.
-OPENINGS_OF_A_WORKER = 40
+# A worker may replace its connections when a fault begins and when it ends, and try more meanwhile. Go has about 50.
+OPENINGS_OF_A_WORKER = 100
 OPENINGS_A_SECOND = 4
 REST_S = 15
 QUIET_S = 4
