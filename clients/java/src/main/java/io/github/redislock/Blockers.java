@@ -61,12 +61,12 @@ final class Blockers implements Pool.Events {
     }
 
     /** Returns false if no connection is free. Otherwise a reply follows, at the latest a second after the block. */
-    boolean send(List<?> words, long blockMs, BiConsumer<Connection, Reply> then) {
+    boolean send(Connection.Operation request, long blockMs, BiConsumer<Connection, Reply> then) {
         Connection connection = pool.anyFree();
         if (connection == null) return false;
         var silence = loop.new Timer(connection::setAside);
         silence.set(Loop.now() + blockMs + GRACE_MS);
-        connection.send(Connection.command(words), reply -> {
+        connection.send(request, reply -> {
             silence.set(Loop.NEVER);
             then.accept(connection, reply);
         });
@@ -75,12 +75,6 @@ final class Blockers implements Pool.Events {
 
     void dropAside(Connection replying) {
         pool.dropAside(replying);
-    }
-
-    /** At the limit, an idle connection makes room for one to another master. */
-    @Override
-    public boolean keepsIdleConnection() {
-        return quota.hasRoom();
     }
 
     @Override

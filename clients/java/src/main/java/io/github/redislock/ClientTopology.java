@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -17,27 +18,39 @@ final class ClientTopology implements Topology {
 
     private final Router router;
     private final Loop.Timer timer;
+    /** The commands that await the sentinels after a rest, in which the master may have changed. */
+    private final List<Consumer<Reply>> waiting = new ArrayList<>();
+    /** Limits the wait of those commands. */
+    private final Loop.Timer patience;
     /** The latest address of each master that the sentinels watch, by its name. */
     private final Map<String, String> addresses = new HashMap<>();
     /** Is null if the client has proved to have no sentinels, and after `close`. */
     private @Nullable Sentinel sentinel;
 
     private boolean hasStarted;
+    private boolean isResting;
     private int failures;
 
     ClientTopology(Router router, Connection.@Nullable Opener sentinel) {
         this.router = router;
         this.sentinel = sentinel == null ? null : new Sentinel(router, sentinel);
-        this.timer = router.loop.new Timer(this::look);
+        this.timer = router.loop.new Timer(this::onTimer);
+        this.patience = router.loop.new Timer(this::resume);
     }
 
     @Override
     public void prepare(Master.Lane lane, Consumer<Reply> then) {
-        then.accept(Reply.OK);
+        boolean mustWait = isResting ? !addresses.isEmpty() : !waiting.isEmpty();
+        if (mustWait) waiting.add(then);
+        else then.accept(Reply.OK);
+        if (!isResting) return;
+        isResting = false;
+        patience.set(Loop.now() + SentinelTopology.PATIENCE_MS);
+        look();
     }
 
     @Override
-    public String addressOf(int slot) {
+    public String addressOf(int slot, Master.Lane lane) {
         return "";
     }
 
@@ -56,6 +69,16 @@ final class ClientTopology implements Topology {
         sentinel = null;
     }
 
+    private void onTimer() {
+        isResting = router.listeners.isAtRest() && waiting.isEmpty();
+        if (!isResting) look();
+    }
+
+    private void resume() {
+        for (Consumer<Reply> then : waiting) router.loop.run(() -> then.accept(Reply.OK));
+        waiting.clear();
+    }
+
     private void look() {
         Sentinel asked = sentinel;
         if (asked == null || router.isClosed()) return;
@@ -65,9 +88,10 @@ final class ClientTopology implements Topology {
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters) {
                     String name = String.valueOf(Reply.fieldsOf(master).get("name"));
-                    check(asked, name);
+                    check(asked, name, master.equals(masters.get(masters.size() - 1)));
                 }
             } else {
+                resume();
                 onFailure(reply);
             }
         });
@@ -85,11 +109,13 @@ final class ClientTopology implements Topology {
         close();
     }
 
-    private void check(Sentinel asked, String name) {
+    private void check(Sentinel asked, String name, boolean isLast) {
         asked.askForMaster(name, reply -> {
-            if (!(reply.value() instanceof String address)) return;
-            String former = addresses.put(name, address);
-            if (former != null && !former.equals(address)) router.leaveMasters();
+            if (reply.value() instanceof String address) {
+                String former = addresses.put(name, address);
+                if (former != null && !former.equals(address)) router.leaveMasters();
+            }
+            if (isLast) resume();
         });
     }
 }

@@ -63,10 +63,11 @@ final class ClusterTopology implements Topology {
 
     /** If the master of the slot has failed, another node knows who has taken over, and redirects the command. */
     @Override
-    public String addressOf(int slot) {
+    public String addressOf(int slot, Master.Lane lane) {
         String owner = ownerOf(slot);
         if (owner != null && router.isSound(owner)) return owner;
         reload();
+        if (owner != null && lane == Master.Lane.EARLY_EXTENSION) return owner;
         List<String> nodes = nodes();
         List<String> sound = nodes.stream().filter(router::isSound).toList();
         if (!sound.isEmpty()) return sound.get(0);
@@ -77,9 +78,9 @@ final class ClusterTopology implements Topology {
     }
 
     @Override
-    public String alternativeTo(String address, int slot) {
+    public String alternativeTo(String address, int slot, Master.Lane lane) {
         String owner = ownerOf(slot);
-        return owner == null || owner.equals(address) ? addressOf(slot) : owner;
+        return owner == null || owner.equals(address) ? addressOf(slot, lane) : owner;
     }
 
     @Override

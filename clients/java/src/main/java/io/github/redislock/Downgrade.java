@@ -48,7 +48,7 @@ final class Downgrade {
         words.addAll(mode);
         request.send(words, Master.Lane.EXTENSION, reply -> {
             if (request.isWorthRepeating(reply)) {
-                loop.new Timer(() -> change(mode, done)).set(Loop.now() + Request.POLL_MS);
+                loop.new Timer(() -> change(mode, done)).set(Loop.now() + request.nextPauseMs());
                 return;
             }
             isUndecided = false;

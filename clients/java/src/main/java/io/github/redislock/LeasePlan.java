@@ -46,7 +46,7 @@ final class LeasePlan {
         return time < storedUntil;
     }
 
-    /** Returns the pause after an extension that has failed. */
+    /** Returns the shortest pause after an extension that has failed. */
     double retryMs() {
         return Math.min(Request.POLL_MS, ttl / 20.0);
     }

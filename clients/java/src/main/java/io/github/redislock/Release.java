@@ -87,7 +87,7 @@ final class Release {
             if (reply.number() == 1) keepUntil = Math.max(keepUntil, until);
             if (request.isWorthRepeating(reply) && lease.isHeld()) {
                 var retry = request.router.loop.new Timer(() -> keep(until, done));
-                retry.set(Loop.now() + Request.POLL_MS);
+                retry.set(Loop.now() + request.nextPauseMs());
             } else {
                 done.complete(reply);
             }

@@ -83,8 +83,7 @@ final class Router {
     /** Opens the connections to one master, from any thread. */
     CompletableFuture<Reply> warmUp() {
         var reply = new CompletableFuture<Reply>();
-        List<String> ping = List.of("PING");
-        Sender sender = (master, asking, then) -> master.send(ping, false, Master.Lane.REQUEST, first -> {
+        Sender sender = (master, asking, then) -> master.send(Master.PING, Master.Lane.REQUEST, first -> {
             // A user who may not send PING has still got a working connection.
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
@@ -101,7 +100,7 @@ final class Router {
     }
 
     void send(int slot, List<?> words, Master.Lane lane, Consumer<Reply> then) {
-        call(slot, lane, (master, asking, next) -> master.send(words, asking, lane, next), then);
+        call(slot, lane, (master, asking, next) -> master.send(Connection.command(words, asking), lane, next), then);
     }
 
     /** Finds the master, sends a command, and follows the redirections of a cluster. */
@@ -112,13 +111,18 @@ final class Router {
         }
         topology.prepare(lane, found -> {
             if (found.failed()) then.accept(found.unsent());
-            else follow(slot, topology.addressOf(slot), 0, false, sender, then);
+            else follow(slot, lane, topology.addressOf(slot, lane), 0, false, sender, then);
         });
     }
 
-    /** Returns a pool that belongs to no master. */
+    /** Returns a pool that belongs to no master. It keeps its connection through a rest, for the next request. */
     Pool poolOf(Connection.Opener opener) {
-        return new Pool(pool -> new Connection(loop, driver, opener, 0, pool), new Pool.Events() {});
+        return new Pool(pool -> new Connection(loop, driver, opener, 0, pool), new Pool.Events() {
+            @Override
+            public boolean keepsIdleConnection() {
+                return listeners.isAtRest();
+            }
+        });
     }
 
     /** The sentinels name another master. A grant that is still on its way from the former master must not be used. */
@@ -146,7 +150,8 @@ final class Router {
     }
 
     /** Sends the command to this address. It has been at `hops` other addresses before. */
-    private void follow(int slot, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
+    private void follow(
+            int slot, Master.Lane lane, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
             loop.run(() -> then.accept(Reply.failure(CLOSED)));
             return;
@@ -157,9 +162,9 @@ final class Router {
 
             // A command that was never sent cannot run twice, so it may try one other server.
             boolean mayTryOther = !reply.wasSent() && hops == 0 && !isClosed;
-            String other = mayTryOther ? topology.alternativeTo(address, slot) : address;
+            String other = mayTryOther ? topology.alternativeTo(address, slot, lane) : address;
             if (!other.equals(address)) {
-                follow(slot, other, 1, false, sender, then);
+                follow(slot, lane, other, 1, false, sender, then);
                 return;
             }
 
@@ -173,7 +178,7 @@ final class Router {
             } else {
                 topology.onRedirection();
                 boolean isAsk = redirection.group("kind").equals("ASK");
-                follow(slot, targetOf(redirection, address), hops + 1, isAsk, sender, then);
+                follow(slot, lane, targetOf(redirection, address), hops + 1, isAsk, sender, then);
             }
         });
     }

@@ -8,11 +8,11 @@ interface Topology {
     void prepare(Master.Lane lane, Consumer<Reply> then);
 
     /** Returns where a command goes first. The address is empty if the client of Lettuce chooses it. */
-    String addressOf(int slot);
+    String addressOf(int slot, Master.Lane lane);
 
     /** Returns where a command goes if this server cannot be reached. That can be the same address. */
-    default String alternativeTo(String address, int slot) {
-        return addressOf(slot);
+    default String alternativeTo(String address, int slot, Master.Lane lane) {
+        return addressOf(slot, lane);
     }
 
     /** A master has replied to a command for this slot, possibly after a redirection. */

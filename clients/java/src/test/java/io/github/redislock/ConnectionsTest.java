@@ -24,7 +24,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
@@ -40,6 +43,14 @@ class ConnectionsTest extends Scene {
 
     private static String failureOf(Locks locks, String key) {
         return assertThrows(LockException.class, () -> locks.acquire(key)).getMessage();
+    }
+
+    /** Waits until no other connection than the test's own has sent a command for 5 s. */
+    private static void awaitRest(Server server) {
+        Pattern recent = Pattern.compile(" idle=[0-4] ");
+        eventually(
+                "the package rests",
+                () -> recent.matcher(server.redis().clientList()).results().count() == 1);
     }
 
     /** Waits for a lock, so that the subscription is used too. */
@@ -75,11 +86,65 @@ class ConnectionsTest extends Scene {
     void aRequestWithoutAWaitIsRepeatedAfterAnIdleConnectionWasForgotten() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         Locks remote = behind(proxy);
-        long pings = server.calls("ping");
-        eventually("the connections are idle", () -> server.calls("ping") > pings + 6);
+        awaitRest(server);
         proxy.fallsSilentAt.set("LOCK.ACQUIRE");
         assertTrue(remote.lock("k", LONG).tryLock());
         assertEquals(2, server.calls("lock.acquire"));
+    }
+
+    @Test
+    void aQueryAfterARestSurvivesForgottenConnections() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        FencedLock lock = behind(proxy).lock("k");
+        take("k");
+        assertTrue(lock.isLocked());
+        awaitRest(server);
+        proxy.fallsSilentAt.set("");
+        assertTrue(lock.isLocked());
+    }
+
+    @Test
+    void aRequestAfterARestAsksTheSentinelsFirst() throws Exception {
+        Server sentinel = closeLater(Server.sentinel(server));
+        Server next = closeLater(new Server());
+        String address = "redis-sentinel://127.0.0.1:" + sentinel.port + "#main";
+        Locks ofClient = closeLater(Locks.of(closeLater(RedisClient.create(address))));
+        Locks ofAddress = closeLater(Locks.connect(address));
+        awaitRest(sentinel);
+        sentinel.call("SENTINEL", "REMOVE", "main");
+        sentinel.call("SENTINEL", "MONITOR", "main", "127.0.0.1", next.port, 1);
+        ofClient.acquire("a").close();
+        ofAddress.acquire("b").close();
+        assertEquals(0, server.calls("lock.acquire"));
+    }
+
+    @Test
+    void aRequestWithoutAWaitGetsTheTimeThatOpeningsHaveTaken() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        proxy.openingMs = Connection.SILENCE_MS + 1000;
+        Locks remote = behind(proxy);
+        awaitRest(server);
+        proxy.fallsSilentAt.set("LOCK.ACQUIRE");
+        assertTrue(remote.lock("k", LONG).tryLock());
+    }
+
+    @Test
+    void lastingErrorsMultiplyNoCommands() throws Exception {
+        Hold hold = locks.acquire("held", LONG);
+        Router router = hold.lease.request.router;
+        server.redis().configSet("min-replicas-to-write", "1");
+        double begun = Loop.now();
+        router.loop.run(hold.lease::wake);
+        assertThrows(LockException.class, () -> locks.acquire("k", LONG.withWait(Duration.ofSeconds(3))));
+        Matcher errors = Pattern.compile("NOREPLICAS:count=(\\d+)")
+                .matcher(server.redis().info("errorstats"));
+        assertTrue(errors.find());
+        assertTrue(Long.parseLong(errors.group(1)) < 20 + (Loop.now() - begun) / 100, errors.group());
+        eventually(
+                "the release ends with the position, long before the ttl",
+                () -> CompletableFuture.supplyAsync(router.listeners::size, router.loop::run)
+                                .join()
+                        == 1);
     }
 
     @Test
@@ -184,15 +249,15 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
-    void theClientsOwnTimeoutEndsOnlyAFirstRequestWithoutAWait() throws Exception {
+    void theClientsOwnTimeoutEndsNoWait() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         proxy.openingMs = 600_000;
         Locks remote = closeLater(Locks.connect(proxy.uri() + "?timeout=4s"));
         var patient = remote.acquireAsync("patient");
-        var error = assertThrows(LockException.class, () -> remote.lock("k").tryLock());
-        assertTrue(error.getMessage().contains("timed out"), error.getMessage());
+        assertThrows(LockException.class, () -> remote.lock("k").tryLock());
         proxy.openingMs = 0;
-        patient.get().close();
+        patient.get();
+        assertEquals(0, server.calls("lock.release"));
     }
 
     @Test

@@ -14,11 +14,11 @@ import io.lettuce.core.event.command.CommandStartedEvent;
 import io.lettuce.core.protocol.RedisCommand;
 import io.netty.buffer.ByteBuf;
 import io.netty.buffer.Unpooled;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
 
@@ -40,28 +40,18 @@ class NextWaiterTest extends Scene {
         take("k");
         var waiter = watched().acquireAsync(List.of("k"), LONG);
         assertEquals(500, blocks.take());
-        freeLater();
+        pause();
+        free("k");
         Lease lease = waiter.get().lease;
         assertTrue(Loop.now() + lease.remainingMs() <= Request.validUntil(lastAsked, LEASE_MS));
     }
 
     @Test
-    void aFixedLeaseIsAwaitedWithABlockThatDoesNotShortenIt() throws Exception {
+    void aFixedLeaseIsAwaitedWithoutABlock() throws Exception {
         take("k");
-        FencedLock lock = watched().lock("k");
-        var freed = new Task<>(() -> {
-            blocks.take();
-            return freeLater();
-        });
-        lock.lock(LEASE_MS, TimeUnit.MILLISECONDS);
-        try {
-            double least = Request.validUntil(freed.get(), LEASE_MS);
-            Lease lease = lock.hold().lease;
-            eventually("the hold has its whole time", () -> lease.remainingMs() + Loop.now() >= least);
-            assertTrue((Long) server.holder("k", "ttl-ms") <= LEASE_MS);
-        } finally {
-            lock.unlock();
-        }
+        watched().acquireAsync(List.of("k"), DEFAULTS.withFixedLease(Duration.ofMillis(LEASE_MS)));
+        eventually("the waiter has asked again and again", () -> server.calls("lock.acquire") > 4);
+        assertNull(blocks.poll());
     }
 
     @Test
@@ -161,14 +151,6 @@ class NextWaiterTest extends Scene {
                 "both Locks have subscribed",
                 () -> server.redis().pubsubChannels("*:grants:*").size() == 2);
         return closeLater(own);
-    }
-
-    /** Lets a part of the block pass, and returns a time just before the release. */
-    private double freeLater() {
-        pause();
-        double now = Loop.now();
-        free("k");
-        return now;
     }
 
     private static void pause() {

@@ -40,6 +40,19 @@ class RacesTest extends Scene {
     }
 
     @Test
+    void aGrantThatHasArrivedGoesBeforeTheEndOfTheWait() throws Exception {
+        Loop loop = locks.acquire("other", LONG).lease.request.router.loop;
+        var waiter = CompletableFuture.supplyAsync(
+                () -> {
+                    var granted = locks.acquireAsync(List.of("k"), LONG.withWait(Duration.ofMillis(500)));
+                    loop.run(() -> sleepUntil(Loop.now() + 4000));
+                    return granted;
+                },
+                loop::run);
+        assertTrue(waiter.get().get().isHeld());
+    }
+
+    @Test
     void aRequestWhoseReplyIsLostIsCancelled() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         Locks remote = closeLater(Locks.connect(proxy.uri()));
