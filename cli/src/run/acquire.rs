@@ -13,10 +13,13 @@ use redis_lock_client::{Error, ErrorKind, Guard, Lock};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_FAILOVER: Duration = Duration::from_secs(20);
+/// The time for finding the cause of a refusal, because a wait must end within 4 s of its limit.
+const MAX_INQUIRY: Duration = Duration::from_secs(3);
 /// How often a refused request is repeated if nobody holds the lock.
 const MAX_REPEATS: u32 = 5;
 const NO_LOCK: &str = "the key holds another value than a lock (WRONGTYPE)";
@@ -79,9 +82,19 @@ async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guar
             Ok(guard) => return Ok(guard),
             Err(error) => error,
         };
+        // At the start, connections may take as long as the user has allowed.
+        let limit = MAX_INQUIRY.max(connect_timeout::of_query().saturating_sub(now() - start));
+        let obstacle = timeout(limit, obstacle::find(address, &args.keys));
+        let explain = async |check: fn(&Address) -> Result, limit| {
+            let address = Arc::clone(address);
+            match timeout(limit, spawn_blocking(move || check(&address))).await {
+                Ok(Ok(Err(cause))) => Err(cause),
+                _ => Err(error.clone().into()),
+            }
+        };
         match error.kind() {
             ErrorKind::Unavailable if now() - start < patience => sleep(PAUSE).await,
-            ErrorKind::NotAcquired => match obstacle::find(address, &args.keys).await {
+            ErrorKind::NotAcquired => match obstacle.await.unwrap_or(None) {
                 Some(Obstacle::NoHolder) if repeats < MAX_REPEATS => {
                     repeats += 1;
                     // Pause for a random time, so that hosts that each won a minority do not
@@ -91,11 +104,14 @@ async fn request(address: &Arc<Address>, args: &Run, out: Output) -> Result<Guar
                 obstacle => return Err(refusal(obstacle, &error, address, args, out)),
             },
             // The address may be that of a sentinel, which `find_masters` explains.
-            ErrorKind::ModuleNotLoaded => return find_masters(address).and(Err(error.into())),
-            ErrorKind::Refused => return check_login(address).and(Err(error.into())),
+            ErrorKind::ModuleNotLoaded => {
+                return explain(|it| find_masters(it).map(drop), limit).await;
+            }
+            ErrorKind::Refused => return explain(check_login, limit).await,
             // A dead host can hide that another one has refused the password.
             ErrorKind::Unavailable if can_fail_over => {
-                return check_login(address).and(Err(error.into()));
+                // The package may have used most of the time.
+                return explain(check_login, MAX_INQUIRY / 3).await;
             }
             _ => return Err(error.into()),
         }

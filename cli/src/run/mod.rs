@@ -40,6 +40,8 @@ const MIN_TTL: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
 /// The time for the reply to a release, after its connection is open or a signal has arrived.
 const LAST_TRY: Duration = Duration::from_millis(500);
+/// How long after a signal the program waits for a server. Docker sends SIGKILL after 10 s.
+const AFTER_SIGNAL: Duration = Duration::from_secs(7);
 /// The interval after SIGKILL. Each check then reads all processes of the machine.
 const AFTER_KILL: Duration = Duration::from_millis(10);
 
@@ -76,14 +78,24 @@ pub fn run(address: Address, args: &Run, out: Output) -> Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen(args.reload_on_hup) })?;
     let result = runtime.block_on(hold(&Arc::new(address), args, &mut signals, out));
-    // Do not wait for a name server that does not reply.
-    runtime.shutdown_background();
+    shut_down(runtime, signals.left_of(AFTER_SIGNAL).max(LAST_TRY));
     match result {
         Ok(status) => Ok(signals.pass_on(status)),
         Err(Failure { code, message }) => {
             Err(Failure::new(code, format!("{}: {message}", args.keys.join(" "))))
         }
     }
+}
+
+/// Ends the runtime, which tries an unfinished release once more. Waits at most for `limit`.
+fn shut_down(runtime: tokio::runtime::Runtime, limit: Duration) {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    let _ = std::thread::Builder::new().spawn(move || {
+        // Do not wait for a name server that does not reply.
+        runtime.shutdown_background();
+        drop(running);
+    });
+    let _ = ended.recv_timeout(limit);
 }
 
 async fn hold(
@@ -106,7 +118,8 @@ async fn hold(
     };
     let owner = guard.owner().clone();
     // The repeats of a release end with this process, and a release may need a new connection.
-    let mut release = std::pin::pin!(guard.release_within(connect_timeout::of_lock() + LAST_TRY));
+    let limit = connect_timeout::of_lock().min(signals.left_of(AFTER_SIGNAL));
+    let mut release = std::pin::pin!(guard.release_within(limit + LAST_TRY));
     let released = tokio::select! {
         released = &mut release => Some(released),
         _ = signals.next_end() => tokio::time::timeout(LAST_TRY, release).await.ok(),

@@ -1,5 +1,6 @@
 //! The signals that the program handles, and the status with which it ends.
 
+use crate::clock::now;
 use crate::signals::{die_by, ignored};
 use nix::sys::signal::SigSet;
 use nix::sys::signal::Signal::{
@@ -10,6 +11,7 @@ use std::io::Result;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 
 /// The effect of a signal on the job.
@@ -35,11 +37,12 @@ struct Listener {
 pub struct Signals {
     listeners: Vec<Listener>,
     ignored: SigSet,
+    first_end: Option<Duration>,
 }
 
 impl Signals {
     pub fn listen(reload_on_hup: bool) -> Result<Self> {
-        let mut signals = Self { listeners: Vec::new(), ignored: ignored() };
+        let mut signals = Self { listeners: Vec::new(), ignored: ignored(), first_end: None };
         signals.add(Action::End, &[SIGTERM, SIGINT, SIGQUIT])?;
         signals.add(Action::Forward, &[SIGUSR1, SIGUSR2])?;
         if reload_on_hup {
@@ -67,6 +70,9 @@ impl Signals {
         for listener in &mut self.listeners {
             if listener.stream.poll_recv(context).is_ready() {
                 listener.has_arrived = true;
+                if listener.action == Action::End {
+                    self.first_end.get_or_insert_with(now);
+                }
                 return Poll::Ready((listener.action, listener.signal));
             }
         }
@@ -84,6 +90,11 @@ impl Signals {
                 return signal;
             }
         }
+    }
+
+    /// Returns what is left of a time that begins with the first signal to end, if one has arrived.
+    pub fn left_of(&self, time: Duration) -> Duration {
+        self.first_end.map_or(Duration::MAX, |start| (start + time).saturating_sub(now()))
     }
 
     /// Returns the exit code that a shell reports for this status, or dies by a signal for which a
