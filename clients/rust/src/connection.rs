@@ -89,6 +89,21 @@ impl Connection {
         reply.and_then(Value::extract_error).map_err(|it| Error::from_redis(&self.address, it))
     }
 
+    /// Works like [`Self::send`], but notices the reply even if the caller gives up.
+    pub async fn send_in_task(
+        self: Arc<Self>,
+        command: Cmd,
+        is_asking: bool,
+    ) -> Result<Value, Error> {
+        let task = tokio::spawn(async move {
+            tokio::select! {
+                reply = self.send(&command, is_asking) => reply,
+                silence = self.silent(PATIENCE * 2) => Err(silence),
+            }
+        });
+        task.await.unwrap_or_else(|_| Err(Error::no_server()))
+    }
+
     /// Sends the command, and fails if the connection is silent for `patience`.
     pub async fn call(&self, command: &Cmd, patience: Duration) -> Result<Value, Error> {
         tokio::select! {

@@ -8,7 +8,7 @@ use crate::clock::{BootTime, Clock, sleep_until};
 use crate::cluster::{Shards, ask_in_turn, redirection};
 use crate::connection::{BACK_OFF, Connection};
 use crate::error::{Error, ErrorKind};
-use crate::master::{Lane, Master, Route};
+use crate::master::{Lane, Master, Route, is_crowded};
 use crate::memory_server;
 use crate::mutex::lock;
 use crate::opener::Opener;
@@ -276,14 +276,20 @@ impl Router {
     async fn exchange(
         &self,
         master: &Master,
-        connection: &Connection,
+        connection: &Arc<Connection>,
         route: Route<'_>,
         command: &Cmd,
         is_asking: bool,
     ) -> Result<Value, Error> {
         let was_idle = route.lane != Lane::Guards && connection.is_idle();
         let patience = if was_idle { route.patience.min(IDLE_PATIENCE) } else { route.patience };
-        let mut reply = std::pin::pin!(connection.send(command, is_asking));
+        let mut reply = std::pin::pin!(async {
+            // The replies to a long row of cancelled requests must not look like silence.
+            match route.lane == Lane::Requests && is_crowded(connection) {
+                true => Arc::clone(connection).send_in_task(command.clone(), is_asking).await,
+                false => connection.send(command, is_asking).await,
+            }
+        });
         let silence = tokio::select! {
             biased;
             reply = &mut reply => return reply.map_err(|error| error.on_idle_connection(was_idle)),
