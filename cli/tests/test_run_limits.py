@@ -82,3 +82,17 @@ def test_a_long_wait_keeps_no_blocker(site: Site, proxy: Proxy) -> None:
     block = rb"\nBLOCK\r"
     eventually("it blocks", lambda: any(link.has_sent(block) for link in proxy.links))
     eventually("the blocker is closed", lambda: not proxy.working(block))
+
+
+def test_a_release_after_a_long_grace_is_still_repeated(site: Site, proxy: Proxy) -> None:
+    job = "trap '' TERM; echo started; read line"
+    program = site.start(*f"{RUN} --grace 10m k -- sh -c".split(), job)
+    program.read("started")
+    program.process.terminate()
+    program.allow_sleep(11, limit_s=15)
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    program.send("end")
+    eventually("it tries for seconds", lambda: sum(link.sent.count(b"LOCK.RELEASE") for link in proxy.links) >= 9)
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    assert program.wait() == 0
+    assert not site.server.call("EXISTS", "k")

@@ -40,8 +40,6 @@ const MIN_TTL: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
 /// The time for the reply to a release, after its connection is open or a signal has arrived.
 const LAST_TRY: Duration = Duration::from_millis(500);
-/// How long after a signal the program waits for a server. Docker sends SIGKILL after 10 s.
-const AFTER_SIGNAL: Duration = Duration::from_secs(7);
 /// The interval after SIGKILL. Each check then reads all processes of the machine.
 const AFTER_KILL: Duration = Duration::from_millis(10);
 
@@ -78,7 +76,7 @@ pub fn run(address: Address, args: &Run, out: Output) -> Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen(args.reload_on_hup) })?;
     let result = runtime.block_on(hold(&Arc::new(address), args, &mut signals, out));
-    shut_down(runtime, signals.left_of(AFTER_SIGNAL).max(LAST_TRY));
+    shut_down(runtime, signals.time_left().max(LAST_TRY));
     match result {
         Ok(status) => Ok(signals.pass_on(status)),
         Err(Failure { code, message }) => {
@@ -118,7 +116,7 @@ async fn hold(
     };
     let owner = guard.owner().clone();
     // The repeats of a release end with this process, and a release may need a new connection.
-    let limit = connect_timeout::of_lock().min(signals.left_of(AFTER_SIGNAL));
+    let limit = connect_timeout::of_lock().min(signals.time_left());
     let mut release = std::pin::pin!(guard.release_within(limit + LAST_TRY));
     let released = tokio::select! {
         released = &mut release => Some(released),

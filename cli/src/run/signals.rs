@@ -14,6 +14,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 
+/// By default, Docker sends SIGKILL this long after SIGTERM.
+const KILL_AFTER: Duration = Duration::from_secs(10);
+const KILL_MARGIN: Duration = Duration::from_secs(3);
+
 /// The effect of a signal on the job.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Action {
@@ -92,9 +96,11 @@ impl Signals {
         }
     }
 
-    /// Returns what is left of a time that begins with the first signal to end, if one has arrived.
-    pub fn left_of(&self, time: Duration) -> Duration {
-        self.first_end.map_or(Duration::MAX, |start| (start + time).saturating_sub(now()))
+    /// Returns how much longer the program may wait for a server without risking a SIGKILL.
+    pub fn time_left(&self) -> Duration {
+        // A program that has outlived Docker's default has a more patient supervisor.
+        let kill = self.first_end.map(|start| start + KILL_AFTER).filter(|kill| now() < *kill);
+        kill.map_or(Duration::MAX, |kill| kill.saturating_sub(now() + KILL_MARGIN))
     }
 
     /// Returns the exit code that a shell reports for this status, or dies by a signal for which a
