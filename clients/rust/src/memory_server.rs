@@ -172,6 +172,11 @@ impl Server {
     /// Returns the entries that it has removed, and wakes the waiters that can now get their locks.
     fn remove(&self, state: &mut State, matches: impl Fn(&Entry) -> bool) -> Vec<Entry> {
         let removed: Vec<_> = state.entries.extract_if(.., |entry| matches(entry)).collect();
+        // Among shared entries, all waiters were admitted before.
+        let is_shared = |entry: &Entry| entry.limit == usize::MAX;
+        if removed.is_empty() || removed.iter().chain(&state.entries).all(is_shared) {
+            return removed;
+        }
         for key in removed.iter().flat_map(|entry| &entry.keys) {
             for waiter in state.admitted(key).filter(|entry| entry.token.is_none()) {
                 self.channels.listeners.wake(&waiter.owner);
