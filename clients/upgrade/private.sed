@@ -1,0 +1,16 @@
+# Some tests of the public interface rely on a private detail, mostly in a helper. This script updates those details.
+
+# These private names of Java have changed.
+s/\bLine\.command(/Connection.command(/
+s/\b\(Answer\|FencedLock\)\.fieldsOf(/Reply.fieldsOf(/
+s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
+
+# Only tests that are left out need these names.
+/^from redislock\._native import start_thread$/d
+s/^\(   \|    dead_network\) thousand_waiters$/\1/
+s/: thousandWaiters,$/: (*testing.T).SkipNow,/
+/^import { Timer } from '..\/dist\/time';$/d
+
+# Rust's tests of 0.1.0 count waiters as blocked connections. Waiters now have a position in the queue instead.
+s/\bblocked_clients(client) ==/client.info("redislock_queued").parse::<i64>().unwrap() ==/
+s/\bblocked_clients(&mut \(master\|replica\)) ==/\1.info("redislock_queued").parse::<i64>().unwrap() ==/
