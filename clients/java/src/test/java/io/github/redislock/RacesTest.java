@@ -41,11 +41,14 @@ class RacesTest extends Scene {
 
     @Test
     void aGrantThatHasArrivedGoesBeforeTheEndOfTheWait() throws Exception {
-        Loop loop = locks.acquire("other", LONG).lease.request.router.loop;
+        Hold outer = locks.acquire("outer", LONG); // A nested request is sent in its first task.
+        Loop loop = outer.lease.request.router.loop;
         var waiter = CompletableFuture.supplyAsync(
                 () -> {
-                    var granted = locks.acquireAsync(List.of("k"), LONG.withWait(Duration.ofMillis(500)));
-                    loop.run(() -> sleepUntil(Loop.now() + 4000));
+                    var granted = outer.acquireAsync(List.of("k"), LONG.withWait(Duration.ofMillis(100)));
+                    loop.run(() -> sleepUntil(Loop.now() + 1800));
+                    // Tasks and timers take turns, so all timers that are due come before the reply.
+                    for (int task = 0; task < 20; task++) loop.run(() -> {});
                     return granted;
                 },
                 loop::run);
