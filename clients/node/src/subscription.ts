@@ -7,6 +7,8 @@ import { inBackground, now, Silence, Timer } from './time';
 
 const SLOTS = 16384;
 const RECONNECT_MS = 25;
+/** A new subscription wakes all listeners. Without one after this time, they are woken anyway: the master may have gone. */
+const GAP_MS = 250;
 /** A new subscription drops the shard channels if about this many are unused. SUNSUBSCRIBE confuses ioredis 5. */
 const SPARE_CHANNELS = 256;
 
@@ -36,6 +38,7 @@ export class Subscription {
   private readonly channel = uniqueName('grants') + NEXT;
   /** The channels of the current connection, by slot. Only a confirmed one is sure to get each message. */
   private readonly channels = new Map<number | typeof PLAIN, 'requested' | 'confirmed'>();
+  private readonly gap = new Timer(() => this.wake(PLAIN));
   private readonly retry = new Timer(() => {
     if (this.listeners.at(this.address).length > 0) this.listen();
   });
@@ -75,7 +78,7 @@ export class Subscription {
   }
 
   onEnd(): void {
-    if (this.isConfirmed(PLAIN)) this.wake(PLAIN); // The master may have gone, or a slot may have moved.
+    if (this.isConfirmed(PLAIN)) inBackground(() => this.gap.set(now() + GAP_MS));
     this.connection = undefined;
     this.channels.clear();
     inBackground(() => this.retry.set(now() + RECONNECT_MS));
@@ -100,6 +103,7 @@ export class Subscription {
   private onConfirmed(connection: Connection, slot: number | undefined): void {
     if (this.connection !== connection) return;
     this.channels.set(slot, 'confirmed');
+    this.gap.stop();
     this.wake(slot);
   }
 
@@ -115,10 +119,10 @@ export class Subscription {
     connection.close();
   }
 
-  /** Wakes the listeners that may have missed a message on this channel. The plain channel concerns them all. */
+  /** Wakes the listeners that may have missed a message on this channel. A shard channel concerns only waiters. */
   private wake(slot: number | undefined): void {
     for (const listener of this.listeners.at(this.address)) {
-      if (slot === PLAIN || listener.slot === slot) listener.onGap();
+      if (slot === PLAIN || (listener.slot === slot && !listener.isWorking)) listener.onGap();
     }
   }
 }
