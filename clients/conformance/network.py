@@ -79,7 +79,8 @@ class Network:
             earlier = self.in_line.setdefault((command.name, command.owner), command)
             # After a freeze, the tries that have waited for their handshakes arrive together.
             has_waited = command.at - earlier.at > ANSWERING_S
-            command.is_needless = has_waited and command.at - earlier.link.replied_at < ANSWERING_S
+            is_answering = not earlier.link.is_cut and command.at - earlier.link.replied_at < ANSWERING_S
+            command.is_needless = has_waited and is_answering
 
     def depart(self, command: Command) -> None:
         """Waits for the command's turn. The connections take turns, as on a busy server."""

@@ -17,9 +17,7 @@ A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options c
 `at_most=`, `cooldown=`, `limit=`, `name=` and `shared=1`. Times are in milliseconds.
 
     IT READS                  IT DOES                                               IT PRINTS
-                              starts                                                `ready`, or `ready positions=N` if
-                                                                                      only N callers of a lock join the
-                                                                                      server's queue
+                              starts                                                `ready`
     go                        requests the lock                                     `held TOKEN` when the work begins
     lock LOCK, lock LOCK      nests the locks inside the work, in this order; then  `inner OUTCOME`
       then LOCK...              releases them

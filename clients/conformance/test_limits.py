@@ -6,12 +6,10 @@ import time
 import pytest
 from crowd import Crowd
 from network import Network
-from scene import LONG, Scene, acquire, alone, expect_crowd, finish, start_crowd, urgent
+from scene import LONG, POSITIONS, Scene, acquire, alone, expect_crowd, finish, start_crowd, urgent
 from servers import PATIENCE_S, eventually
 from setups import Sentinel
 
-# This many callers of a key join the server's queue.
-POSITIONS = 64
 LARGE = pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="needs a core for a minute")
 
 
@@ -67,6 +65,21 @@ def test_cancelled_waits_cost_no_connections(scene: Scene) -> None:
         crowd.pause(0.1)
     assert {call.outcome.split()[0] for call in crowd.calls} == {"cancelled"}
     assert len(network.links) - before < 15
+
+
+@pytest.mark.setups("single")
+@urgent()
+def test_replies_to_cancelled_requests_are_no_silence(scene: Scene) -> None:
+    callers = 400
+    network = Network(scene.setup)
+    worker = scene.holder("held")
+    network.gap_s = 5 / callers
+    crowd = Crowd(worker)
+    for number in range(callers):
+        crowd.call(worker, f"key:{number}", cancel=500, work=1000)
+    crowd.finish()
+    eventually("all commands have run", lambda: not network.in_line)
+    assert not [it.words for it in network.commands if it.is_needless]
 
 
 @pytest.mark.setups("single")
