@@ -288,6 +288,18 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
+    void theShutdownOfTheClientEndsAHoldWithoutASubscription() throws Exception {
+        RedisClient client = RedisClient.create(server.uri());
+        Hold hold = closeLater(Locks.of(client)).acquire("k", LONG);
+        eventually("both have subscribed", () -> server.redis().pubsubChannels().size() == 2);
+        server.redis().configSet("maxclients", "1");
+        server.call("CLIENT", "KILL", "TYPE", "pubsub");
+        Thread.sleep(500); // The holder checks its lock.
+        client.shutdown();
+        assertTrue(hold.lost().get(30_000, MILLISECONDS).getMessage().contains("the Redis client is closed"));
+    }
+
+    @Test
     void aClientWithResp2AndAShortTimeoutWorksAndStaysOpen() throws Exception {
         RedisClient client = closeLater(RedisClient.create(server.uri() + "?timeout=2s"));
         client.setOptions(
