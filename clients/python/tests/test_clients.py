@@ -152,6 +152,21 @@ def test_slow_sentinels_and_nodes(setup: Single, monkeypatch: pytest.MonkeyPatch
         assert hold.guard("INCR", "{k}count") == 1
 
 
+@pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
+def test_a_sentinel_changes_its_masters_during_a_query(setup: Single, monkeypatch: pytest.MonkeyPatch) -> None:
+    def execute(client: Any, *words: Any, **options: Any) -> Any:
+        return reply if command in words else original(client, *words, **options)
+
+    original = redis.Redis.execute_command
+    monkeypatch.setattr(redis.Redis, "execute_command", execute)
+    replies: dict[str, Any] = {"SENTINEL MASTERS": {}, "GET-MASTER-ADDR-BY-NAME": None}
+    for command in replies:
+        reply = replies[command]
+        locks = Locks(redis.Sentinel([(HOST, setup.ports[0])]).master_for("main"))
+        with closing(locks), pytest.raises(redis.ConnectionError):
+            locks.acquire("k")
+
+
 def test_background_work_has_no_context(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     class TracedThread(threading.Thread):
         """Passes the context on, as the instrumentation of OpenTelemetry does."""
