@@ -40,10 +40,15 @@ async def test_a_crowd_does_not_poll(shared: bool, monkeypatch: pytest.MonkeyPat
     locks = AsyncMemoryLocks(ttl=LONG)
     router = locks._runtime().router
     monkeypatch.setattr(router, "try_send", send := Mock(wraps=router.try_send))
-    await (await locks.acquire("k", at_least=1)).release()  # The end of this lease must wake the first waiter.
-    tokens = await asyncio.wait_for(asyncio.gather(*(token() for _ in range(300))), 60)
+    hold = await locks.acquire("k", at_least=1)
+    crowd = asyncio.gather(*(token() for _ in range(100)))
+    for _ in range(10):
+        await asyncio.sleep(0.05)
+    assert send.call_count <= 101
+    await hold.release()  # The end of at_least must wake the first waiter.
+    tokens = await asyncio.wait_for(crowd, 60)
     assert shared or tokens == sorted(tokens)
-    assert send.call_count <= 3 * 301
+    assert send.call_count <= 3 * 101
 
 
 def test_keys_shared_holders_and_limits() -> None:
