@@ -157,7 +157,7 @@ def test_a_sentinel_changes_its_masters_during_a_query(setup: Single, monkeypatc
     def execute(client: Any, *words: Any, **options: Any) -> Any:
         return reply if command in words else original(client, *words, **options)
 
-    original = redis.Redis.execute_command
+    original: Any = redis.Redis.execute_command
     monkeypatch.setattr(redis.Redis, "execute_command", execute)
     replies: dict[str, Any] = {"SENTINEL MASTERS": {}, "GET-MASTER-ADDR-BY-NAME": None}
     for command in replies:
