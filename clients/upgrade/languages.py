@@ -63,6 +63,18 @@ def renew(job: Job, language: str, *names: str) -> Path:
     return package
 
 
+def chosen_files(job: Job, pattern: str, always: str) -> list[str]:
+    """Returns the stems of the test files to run. SAMPLE skips those that `make test-clients` runs unchanged."""
+    stems = []
+    for path in sorted(job.folder.glob(pattern)):
+        current = ROOT / path.relative_to(job.folder)
+        is_unchanged = current.exists() and current.read_bytes() == path.read_bytes()
+        if not (os.getenv("SAMPLE") and is_unchanged) or path.stem == always:
+            stems.append(path.stem)
+    require_tests(len(stems))
+    return stems
+
+
 def test_go(job: Job) -> int:
     package = job.folder / "clients/go"
     job.run(package, "find", "-name", "*.go", "!", "-name", "*_test.go", "!", "-path", "*/testdata/*", "-delete")
@@ -85,7 +97,8 @@ def maven(job: Job, *arguments: str) -> str:
 
 
 def test_java(job: Job) -> int:
-    return count_passed(r"Tests run: (\d+),.* Skipped: \d+$", maven(job, "test"))
+    classes = chosen_files(job, "clients/java/src/test/**/*Test.java", always="HoldTest")
+    return count_passed(r"Tests run: (\d+),.* Skipped: \d+$", maven(job, "test", f"-Dtest={','.join(classes)}"))
 
 
 def test_node(job: Job) -> int:
@@ -95,8 +108,8 @@ def test_node(job: Job) -> int:
     (package / "node_modules").symlink_to(CLIENTS / "node/node_modules")
     job.run(package, "node_modules/.bin/tsc", "--noCheck")
     job.run(package, "node_modules/.bin/tsc", "-p", "test")
-    files = sorted(package.glob("build/*.test.js"))
-    require_tests(len(files))
+    # docs.test runs the programs of the release's pages, which may have changed.
+    files = [f"build/{stem}.js" for stem in chosen_files(job, "clients/node/test/*.test.ts", always="docs.test")]
     output = job.run(package, "node", "--test", "--test-concurrency=1", "--test-reporter=spec", *files)
     return count_passed(r" pass (\d+)$", output)
 
