@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// maxFailures is how many commands of a queue may fail in a row before it lets only one pass for each backOff.
+// maxFailures is how many commands of a queue may fail in a row before it pauses after each one.
 const maxFailures = 8
 
 // queueKind says who waits in a queue. Each master has one queue for each kind of command, so no kind starves another.
@@ -24,6 +24,7 @@ const (
 type queueName struct {
 	kind    queueKind
 	subject string // the keys, or the address of the master
+	pace    int    // of extensions: a short lease cannot wait while those of much longer ones are silent
 }
 
 // queues keep a crowd out of the pools of go-redis. There, it would delay the program's own commands, the wait for a
@@ -41,18 +42,19 @@ type queue struct {
 	running  int
 	waiting  []*turn // by rank, and then by arrival
 	failures int     // in a row
-	isPaused bool    // a turn has begun within the last backOff, despite the failures
+	isPaused bool    // a turn has just begun, despite the failures
 }
 
 type turn struct {
 	queue    *queue
 	rank     instant
+	patience time.Duration // how long its command may be silent
 	begun    chan struct{} // is closed when the turn begins
 	hasEnded bool
 }
 
 // join returns a turn, which the caller must end.
-func (qs *queues) join(name queueName, width int, rank instant) *turn {
+func (qs *queues) join(name queueName, width int, rank instant, patience time.Duration) *turn {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.byName[name]
@@ -60,7 +62,7 @@ func (qs *queues) join(name queueName, width int, rank instant) *turn {
 		q = &queue{all: qs, name: name, width: width}
 		qs.byName[name] = q
 	}
-	t := &turn{queue: q, rank: rank, begun: make(chan struct{})}
+	t := &turn{queue: q, rank: rank, patience: patience, begun: make(chan struct{})}
 	position := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].rank > rank })
 	q.waiting = slices.Insert(q.waiting, position, t)
 	q.advance()
@@ -75,7 +77,7 @@ func (q *queue) advance() {
 				return
 			}
 			q.isPaused = true
-			time.AfterFunc(backOff, func() { q.change(func() { q.isPaused = false }) })
+			time.AfterFunc(q.waiting[0].patience/4, func() { q.change(func() { q.isPaused = false }) })
 		}
 		close(q.waiting[0].begun)
 		q.waiting = q.waiting[1:]
@@ -119,7 +121,7 @@ func (t *turn) use(send func() lockReply) lockReply {
 	if t == nil {
 		return send()
 	}
-	silence := time.AfterFunc(maxSilence, func() { t.endWith(errSilent) })
+	silence := time.AfterFunc(t.patience, func() { t.endWith(errSilent) })
 	reply := send()
 	silence.Stop()
 	t.endWith(reply.err)

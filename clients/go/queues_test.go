@@ -13,10 +13,10 @@ func TestAQueueServesByRankAndSlowsDownInAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		qs := &queues{byName: map[queueName]*queue{}}
 		name := queueName{kind: ofExtensions}
-		first := qs.join(name, 1, atOnce)
+		first := qs.join(name, 1, atOnce, maxSilence)
 		turns := make([]*turn, 100)
 		for rank := len(turns) - 1; rank >= 0; rank-- {
-			turns[rank] = qs.join(name, 1, instant(rank))
+			turns[rank] = qs.join(name, 1, instant(rank), maxSilence)
 		}
 		first.end()
 		begun := time.Now()
