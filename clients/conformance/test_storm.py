@@ -113,17 +113,6 @@ def check_work(storm: Storm) -> Iterator[str]:
             ),
         }
         for what, (count, limit) in costs.items():
-            if os.environ.get("COSTS"):
-                print(
-                    os.environ["WORKER"],
-                    storm.setup.name,
-                    phase.fault,
-                    f"{length_s:.0f}s",
-                    what,
-                    count,
-                    int(limit),
-                    file=open(os.environ["COSTS"], "a"),  # noqa: SIM115
-                )
             if count > limit:
                 yield f"Work: in {phase.fault}, {count} {what} instead of at most {limit:.0f}"
 
