@@ -275,7 +275,7 @@ async fn main() -> Result<(), Failure> {
     let mut run = std::pin::pin!(lock.run(async |hold| work(hold, lines).await));
     let mut is_running = false;
     let mut is_closed = false;
-    println!("ready positions=64");
+    println!("ready");
     loop {
         tokio::select! {
             result = &mut run, if is_running => {

@@ -23,6 +23,8 @@ pub(crate) const MAX_LOOKUP: Duration = Duration::from_secs(1);
 pub(crate) const BACK_OFF: Duration = Duration::from_millis(250);
 /// The time without a reply after which a proxy may have forgotten a connection.
 const IDLE: Duration = Duration::from_secs(3);
+/// How long an idle connection may take for its next reply.
+pub(crate) const IDLE_PATIENCE: Duration = Duration::from_millis(500);
 /// The interval of TCP keepalive packets, which find a dead connection within 20 seconds.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 

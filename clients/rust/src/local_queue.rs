@@ -6,17 +6,19 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::{self, Handle};
 use tokio::sync::Semaphore;
 
-const MAX_POSITIONS: usize = 64;
+const POSITIONS: u16 = 64;
 
 /// Each runtime has its own queues, because the waiters of an idle runtime never leave.
-type Name = (runtime::Id, Vec<Vec<u8>>);
+type Name = (runtime::Id, Vec<Vec<u8>>, u16);
 
 #[derive(Default)]
 pub(crate) struct LocalQueues(Mutex<HashMap<Name, Weak<Semaphore>>>);
 
 impl LocalQueues {
     /// Returns the queue of these keys. A caller that has one of its permits may ask the server.
-    pub fn of(&self, keys: &[Vec<u8>]) -> Arc<Semaphore> {
+    pub fn of(&self, keys: &[Vec<u8>], limit: u16) -> Arc<Semaphore> {
+        // One round trip must be able to fill a large limit.
+        let size = limit.max(POSITIONS);
         let mut all = lock(&self.0);
         // Unused queues leave before the map grows. The spare room keeps these sweeps rare.
         if all.len() == all.capacity() {
@@ -24,8 +26,8 @@ impl LocalQueues {
             let used = all.len();
             all.reserve(used);
         }
-        let entry = all.entry((Handle::current().id(), keys.to_vec())).or_default();
-        let queue = entry.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(MAX_POSITIONS)));
+        let entry = all.entry((Handle::current().id(), keys.to_vec(), size)).or_default();
+        let queue = entry.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(size.into())));
         *entry = Arc::downgrade(&queue);
         queue
     }

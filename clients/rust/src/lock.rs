@@ -28,6 +28,8 @@ pub struct Lock {
     pub(crate) client: Client,
     pub(crate) keys: Vec<Vec<u8>>,
     pub(crate) ttl: Duration,
+    /// The caller's ttl, if the lease is longer because a test has paused the clock.
+    pub(crate) shown_ttl: Option<Duration>,
     pub(crate) wait: Option<Duration>,
     pub(crate) owner: Option<Owner>,
     /// Whether `owner` is that of an enclosing hold, and not the caller's choice.
@@ -64,6 +66,7 @@ impl Client {
             client: self.clone(),
             keys: keys.into_iter().map(|key| key.as_ref().to_vec()).collect(),
             ttl: Duration::from_secs(30),
+            shown_ttl: None,
             wait: None,
             owner: None,
             inherits_owner: false,
@@ -222,7 +225,8 @@ impl Lock {
         if self.mode == Mode::Shared || may_hold || wait.is_zero() {
             return None;
         }
-        let turn = self.client.queues().of(&self.keys).acquire_owned();
+        let limit = if let Mode::Limit(limit) = self.mode { limit } else { 1 };
+        let turn = self.client.queues().of(&self.keys, limit).acquire_owned();
         tokio::time::timeout(wait, turn).await.ok()?.ok()
     }
 

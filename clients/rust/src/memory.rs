@@ -9,7 +9,8 @@ use std::sync::Arc;
 /// takes a [`Client`]. Only the callers of that client exclude each other. They get no
 /// [`Deadlock`](crate::ErrorKind::Deadlock), and no cooldown applies.
 ///
-/// Times follow the clock of tokio. If that is paused, a lease lasts until the release or `at_most`.
+/// Times follow the clock of tokio. If that is paused before the request, a lease lasts until the
+/// release or `at_most`.
 pub struct MemoryLocks {
     client: Client,
     server: Arc<Server>,

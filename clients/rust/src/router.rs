@@ -6,7 +6,7 @@
 use crate::blockers::Blockers;
 use crate::clock::{BootTime, Clock, sleep_until};
 use crate::cluster::{Shards, ask_in_turn, redirection};
-use crate::connection::{BACK_OFF, Connection};
+use crate::connection::{BACK_OFF, Connection, IDLE_PATIENCE};
 use crate::error::{Error, ErrorKind};
 use crate::master::{Lane, Master, Route, is_crowded};
 use crate::memory_server;
@@ -21,8 +21,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 const MAX_REDIRECTIONS: usize = 5;
-/// How long an idle connection may take for its next reply.
-const IDLE_PATIENCE: Duration = Duration::from_millis(500);
 /// The age at which the reply of the sentinels is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(750);
 /// How long a request waits for that check. Silent sentinels must not stop all requests.

@@ -2,7 +2,7 @@
 
 use crate::background::Background;
 use crate::clock::BootTime;
-use crate::connection::{BACK_OFF, Connection, PATIENCE};
+use crate::connection::{BACK_OFF, Connection, IDLE_PATIENCE, PATIENCE};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind};
 use crate::listeners::{Listeners, NEXT};
@@ -174,7 +174,9 @@ async fn serve(
                 reply
             }
             () = channels.listeners.in_use_after(HEARTBEAT) => {
-                connection.call(&redis::cmd("PING"), PATIENCE).await
+                let has_rested = connection.has_no_reply_for(HEARTBEAT + PATIENCE);
+                let patience = if has_rested { IDLE_PATIENCE } else { PATIENCE };
+                connection.call(&redis::cmd("PING"), patience).await
             }
         };
         match reply {

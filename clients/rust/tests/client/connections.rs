@@ -121,3 +121,29 @@ fn the_releases_after_the_end_of_a_runtime_share_a_connection() {
         assert!(!client.exists("99"));
     }
 }
+
+/// A busy machine can delay any try, so one quick try is enough.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_that_a_proxy_has_forgotten_at_rest_is_replaced_quickly() {
+    let server = Server::start();
+    let mut client = server.client();
+    for _ in 0..10 {
+        let proxy = Proxy::to(server.port());
+        let lock = seat(proxy.port());
+        let mut lock_and_subscribe = async || {
+            client.say("CONFIG RESETSTAT");
+            let guard = lock.acquire().await.expect("a free lock");
+            until("it subscribes", || client.text("INFO commandstats").contains("_subscribe:"));
+            release(guard).await;
+        };
+        lock_and_subscribe().await;
+        tokio::time::sleep(SECOND * 5).await;
+        proxy.freeze_open();
+        let start = now();
+        lock_and_subscribe().await;
+        if start.elapsed() < SECOND * 3 / 2 {
+            return;
+        }
+    }
+    panic!("the subscription has had as much time as one that is in use");
+}

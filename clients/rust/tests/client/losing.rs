@@ -2,7 +2,9 @@
 
 use super::nodes::Nodes;
 use super::support::{Proxy, Server};
-use super::{KEY, LONG, SECOND, WAIT, client_of, expect_waiters, kind_of, release, seat, until};
+use super::{
+    KEY, LONG, SECOND, SHORT, WAIT, client_of, expect_waiters, kind_of, release, seat, until,
+};
 use redis::cmd;
 use redis_lock_client::ErrorKind;
 use tokio::time::timeout;
@@ -106,4 +108,30 @@ async fn at_most_ends_the_leases_of_a_quorum() {
     let error = timeout(WAIT, guard.lost()).await.expect("the time has come");
     assert!(error.to_string().contains("at most 3s"), "{error}");
     nodes.wait_until_free();
+}
+
+/// A busy machine can delay any try, so one success is enough.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_in_a_crowd_tries_more_often_before_its_deadline() {
+    for _ in 0..10 {
+        let server = Server::start();
+        let mut client = server.client();
+        let locks = client_of(server.port());
+        let other = locks.lock("other").ttl(LONG);
+        let _held = other.acquire().await.expect("a free lock");
+        let _crowd = tokio::task::JoinSet::from_iter((0..200).map(|_| other.acquire()));
+        let guard = locks.lock(KEY).ttl(SHORT).acquire().await.expect("a free lock");
+        client.say("CONFIG SET min-replicas-to-write 1");
+        tokio::time::sleep(guard.time_left().saturating_sub(SHORT / 20)).await;
+        client.say("CONFIG RESETSTAT");
+        guard.lost().await;
+        let stats = client.text("INFO commandstats").to_lowercase();
+        let line = stats.lines().find(|line| line.contains("lock.extend:")).unwrap_or_default();
+        let tries = line.split(',').find_map(|it| it.strip_prefix("rejected_calls=")?.parse().ok());
+        locks.close().await;
+        if tries > Some(2) {
+            return;
+        }
+    }
+    panic!("the pauses have stayed at a twentieth of the ttl");
 }

@@ -151,3 +151,9 @@ async fn a_thousand_waiters_are_served_in_order_without_polling() {
     }
     assert!(start.elapsed().is_zero());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_time_left_is_within_the_ttl_on_the_paused_clock() {
+    let left = take(MemoryLocks::new().lock("k").ttl(SECOND * 5)).await.time_left();
+    assert!(SECOND * 4 < left && left <= SECOND * 5, "{left:?}");
+}

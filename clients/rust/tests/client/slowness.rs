@@ -1,7 +1,7 @@
 //! Tests connections that are slow to open.
 
-use super::support::{Proxy, Server};
-use super::{KEY, LONG, SECOND, WAIT, client_of, kind_of, until};
+use super::support::{Proxy, Server, now};
+use super::{KEY, LONG, SECOND, WAIT, client_of, kind_of, release, until};
 use redis_lock_client::{Client, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -53,4 +53,18 @@ async fn a_connection_that_never_opens_holds_up_no_other() {
     proxy.set_silent(false);
     let result = tokio::time::timeout(WAIT, waiting).await.expect("another connection");
     assert_eq!(kind_of(result.expect("no panic")), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_wait_gives_a_later_connection_as_much_time_as_a_wait_of_zero() {
+    let server = Server::start();
+    let proxy = Proxy::to(server.port());
+    let lock = client_of(proxy.port()).lock(KEY).ttl(LONG);
+    release(lock.acquire().await.expect("a free lock")).await;
+    proxy.set_silent(true);
+    // A session needs a new connection.
+    let start = now();
+    let result = lock.session().wait(SECOND / 2).acquire().await;
+    assert_eq!(kind_of(result), Some(ErrorKind::Unavailable));
+    assert!(start.elapsed() >= SECOND * 3 / 2, "{:?}", start.elapsed());
 }
