@@ -233,3 +233,29 @@ def test_unusable_clients(server: Server, monkeypatch: pytest.MonkeyPatch) -> No
     for text, client in clients.items():
         with pytest.raises((TypeError, ValueError), match=text):
             Locks(client)
+
+
+@pytest.mark.parametrize("error", [RuntimeError, TypeError, AttributeError])
+async def test_a_write_to_a_closed_transport_is_repeated(
+    server: Server, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
+) -> None:
+    """After a reset, uvloop and Python 3.12 raise these errors, and valkey-py passes them on."""
+    failures = {"LOCK.ACQUIRE": 2, "BLOCK": 1, "LOCK.RELEASE": 3}
+    send = valkey.asyncio.Connection.send_command
+
+    async def send_or_fail(connection: Any, *words: Any, **options: Any) -> None:
+        for word in words:
+            if failures.get(word):
+                failures[word] -= 1
+                raise error
+        await send(connection, *words, **options)
+
+    async def work() -> None:
+        while failures["BLOCK"]:
+            async with locks.lock("k"):
+                await asyncio.sleep(0.05)
+
+    monkeypatch.setattr(valkey.asyncio.Connection, "send_command", send_or_fail)
+    locks = AsyncLocks(valkey.asyncio.Valkey(host=HOST, port=server.port), ttl=LONG, wait=30)
+    await asyncio.gather(work(), work(), work())
+    await locks.close()

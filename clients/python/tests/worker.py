@@ -258,7 +258,7 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
 
 def start(locks: Any, loop: Any = None) -> None:
     threading.Thread(target=read_lines, args=[locks, loop], daemon=True).start()
-    say("ready positions=64")
+    say("ready")
 
 
 async def main_async() -> None:

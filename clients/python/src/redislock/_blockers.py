@@ -120,7 +120,7 @@ class Blockers:
     async def exchange_async(self, call: BlockedCall) -> Any:
         try:
             async with time_limit(call.patience()):
-                await call.blocker.connection.raw.send_command(*call.begin(call.blocker.master.address))
+                await self._connector.send_async(call.blocker.connection.raw, call.begin(call.blocker.master.address))
         except BaseException as error:
             self._end_with(call.blocker, error)
             raise

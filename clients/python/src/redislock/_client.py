@@ -11,7 +11,7 @@ import math
 import selectors
 import socket
 import sys
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple, Protocol
@@ -101,7 +101,7 @@ class Connector:
     def connect(self, address: Address, limit: float = math.inf, **settings: object) -> Any:
         """Returns an open connection that blocks. Each step may take as long as the client and `limit` allow."""
         if self.is_async:
-            return _SyncConnection(self.connect_async(address, limit, **settings))
+            return _SyncConnection(self, self.connect_async(address, limit, **settings))
         connection = self._make(address, {**self.settings_of(self._model, limit), **settings})
         begun_at = now()
         self._open(connection, address)
@@ -120,6 +120,15 @@ class Connector:
         self.fastest_opening = min(self.fastest_opening or math.inf, now() - begun_at)
         connection.socket_timeout = None
         return connection
+
+    async def send_async(self, connection: Any, words: Sequence[object]) -> None:
+        """With uvloop or Python 3.12, a write after a reset raises a built-in error, which some libraries pass on."""
+        try:
+            await connection.send_command(*words)
+        except Exception as error:
+            if type(error) in (RuntimeError, TypeError, AttributeError):  # A signal handler can raise a subclass.
+                raise self.library.ConnectionError(f"cannot write to the connection: {error}") from error
+            raise
 
     def silence(self) -> Exception:
         """Returns the error for a missing reply. It has the library's class, which the program already catches."""
@@ -176,7 +185,8 @@ class PrivateLoop(asyncio.SelectorEventLoop):
 class _SyncConnection:
     """Gives a connection for asyncio the methods of one that blocks, so that the package's threads can use it."""
 
-    def __init__(self, opening: Awaitable[Any]) -> None:
+    def __init__(self, connector: Connector, opening: Awaitable[Any]) -> None:
+        self._connector = connector
         self._loop = PrivateLoop()
         self._reading: asyncio.Task[Any] | None = None  # It outlasts a `can_read` that ends in the middle of a reply.
         try:
@@ -186,7 +196,7 @@ class _SyncConnection:
             raise
 
     def send_command(self, *words: object) -> None:
-        self._loop.finish(asyncio.wait_for(self._connection.send_command(*words), REPLY_TIMEOUT))
+        self._loop.finish(asyncio.wait_for(self._connector.send_async(self._connection, words), REPLY_TIMEOUT))
 
     def can_read(self, timeout: float) -> bool:
         if not self._reading:
