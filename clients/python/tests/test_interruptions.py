@@ -1,6 +1,7 @@
 """Finalizers and signal handlers can run between any two lines of the package."""
 
 import asyncio
+import ctypes
 import gc
 import itertools
 import signal
@@ -200,3 +201,26 @@ def test_an_exception_at_the_start_of_a_thread_leaves_no_signal_blocked() -> Non
         raise Limit
 
     assert at_each_line(work, interrupt) > 5
+
+
+def test_an_exception_from_another_thread_reaches_the_local_queue(server: Server) -> None:
+    """Dramatiq's time limit works this way. The exception arrives only when the thread wakes up."""
+    locks = Locks(redis.Redis("127.0.0.1", server.port))
+    server.call("LOCK.ACQUIRE", "k", "other", LONG * 1000)
+    errors: list[type] = []
+
+    def wait() -> None:
+        try:
+            locks.acquire("k")
+        except Exception as error:
+            errors.append(type(error))
+
+    *asking, parked = [threading.Thread(target=wait, daemon=True) for _ in range(65)]
+    for thread in asking:
+        thread.start()
+    eventually("the first callers are in the server's queue", lambda: server.waiters("k") == len(asking))
+    parked.start()
+    time.sleep(0.5)  # The thread falls asleep.
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(parked.ident or 0), ctypes.py_object(Limit))
+    eventually("the exception arrives", lambda: errors == [Limit], 15)
+    locks.close()

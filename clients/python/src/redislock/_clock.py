@@ -6,7 +6,8 @@ import time
 
 # Timers stop while the machine is suspended, so no sleep lasts longer than this before the clock is read again.
 LONGEST_SLEEP = 1.0
-PARKED_SLEEP = 60.0  # in a local queue, which has no leases, but can have thousands of callers
+# A local queue can have thousands of callers. But a thread must wake up to get an exception that another one has set.
+PARKED_SLEEP = 3.0
 
 # The time of an event that has not happened. It is earlier than each reading of the clock.
 LONG_AGO = -math.inf
