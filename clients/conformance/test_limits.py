@@ -6,7 +6,7 @@ import time
 import pytest
 from crowd import Crowd
 from network import Network
-from scene import LONG, POSITIONS, Scene, acquire, alone, expect_crowd, finish, start_crowd, urgent
+from scene import LONG, POSITIONS, Scene, acquire, alone, expect_crowd, finish, start_crowd
 from servers import PATIENCE_S, eventually
 from setups import Sentinel
 
@@ -14,7 +14,7 @@ LARGE = pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="needs a core 
 
 
 @pytest.mark.setups("single", "sentinel")  # The client of a cluster needs a reply before the package begins.
-@urgent()
+@pytest.mark.urgent
 def test_first_opening_counts_once(scene: Scene) -> None:
     timeout_s = 8
     network = Network(scene.setup)
@@ -68,7 +68,7 @@ def test_cancelled_waits_cost_no_connections(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-@urgent()
+@pytest.mark.urgent
 def test_replies_to_cancelled_requests_are_no_silence(scene: Scene) -> None:
     callers = 400
     network = Network(scene.setup)
@@ -112,7 +112,7 @@ def test_local_queue(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-@urgent()
+@pytest.mark.urgent
 def test_holder_passes_waiters(scene: Scene) -> None:
     """The server needs 15 s to answer each waiter once. That is longer than the holder's lease."""
     waiters = 500
@@ -137,6 +137,7 @@ def test_holder_passes_waiters(scene: Scene) -> None:
 
 
 @LARGE
+@pytest.mark.urgent
 @pytest.mark.setups("sentinel")
 @alone()
 def test_many_held_locks(scene: Scene) -> None:

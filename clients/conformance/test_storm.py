@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from crowd import Call
 from network import Command
-from scene import Scene, urgent
+from scene import Scene
 from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
@@ -32,7 +32,7 @@ QUIET_S = 4
 
 @pytest.mark.setups(*SETUPS)
 @pytest.mark.parametrize("seed", SEEDS)
-@urgent()
+@pytest.mark.urgent
 def test_storm(scene: Scene, seed: int) -> None:
     storm = Storm(scene, seed)
     try:
