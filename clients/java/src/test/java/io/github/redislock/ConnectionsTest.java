@@ -53,6 +53,13 @@ class ConnectionsTest extends Scene {
                 () -> recent.matcher(server.redis().clientList()).results().count() == 1);
     }
 
+    /** Acts like the server's `timeout`, and makes further openings slow. */
+    private void closeConnections(Proxy proxy, int openingMs) throws InterruptedException {
+        proxy.openingMs = openingMs;
+        server.call("CLIENT", "KILL", "TYPE", "normal");
+        Thread.sleep(200); // The package notices it.
+    }
+
     /** Waits for a lock, so that the subscription is used too. */
     private static void useAllConnections(Locks locks) throws Exception {
         Hold first = locks.acquire(List.of("{ü}a", "{ü}b"), LONG);
@@ -126,6 +133,43 @@ class ConnectionsTest extends Scene {
         awaitRest(server);
         proxy.fallsSilentAt.set("LOCK.ACQUIRE");
         assertTrue(remote.lock("k", LONG).tryLock());
+    }
+
+    @Test
+    void aShortWaitAwaitsAnOpeningThatIsSlowerThanUsual() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = behind(proxy);
+        closeConnections(proxy, 1600);
+        assertTrue(remote.lock("k", LONG).tryLock(300, MILLISECONDS));
+    }
+
+    @Test
+    void aShortWaitAwaitsTheFirstOpeningAfterARefusal() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        proxy.losesReplyTo.set("HELLO");
+        Locks remote = behind(proxy);
+        proxy.openingMs = 1500;
+        assertTrue(remote.lock("k", LONG).tryLock(300, MILLISECONDS));
+    }
+
+    @Test
+    void anOpeningTakesNoTimeFromAFixedLease() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = behind(proxy);
+        closeConnections(proxy, 2000);
+        Hold hold = remote.acquire("k", LONG.withFixedLease(Duration.ofSeconds(10)));
+        assertTrue(hold.lease.remainingMs() > 8000);
+    }
+
+    @Test
+    void aWaiterPollsIfTheSubscriptionWasForgottenInARest() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = behind(proxy);
+        take("k");
+        awaitRest(server);
+        proxy.fallsSilentAt.set("PING");
+        assertFalse(remote.lock("k", LONG).tryLock(1500, MILLISECONDS));
+        assertTrue(server.calls("lock.acquire") > 5);
     }
 
     @Test
