@@ -220,6 +220,19 @@ async def test_an_outage_leaves_no_backlog(library: Any, server: Server) -> None
     await locks.close()
 
 
+async def test_waiting_threads_share_their_looks_at_silent_connections(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    locks = AsyncLocks(redis.Redis(HOST, server.port), ttl=LONG, wait=4)
+    await (await locks.acquire("k")).release()
+    looks: list[float] = []
+    monkeypatch.setattr("redislock._master.Master._read_late_replies", lambda _: looks.append(time.monotonic()))
+    server.freeze()
+    await asyncio.gather(*(locks.acquire(f"order:{number}") for number in range(16)), return_exceptions=True)
+    assert len(looks) < 20 + 60 * (looks[-1] - looks[0])
+    await locks.close()
+
+
 def test_an_unset_timeout_is_that_of_the_library() -> None:
     assert Locks(redis.from_url("redis://"))._connector.opening_time == Locks(redis.Redis())._connector.opening_time
 
