@@ -19,6 +19,7 @@ class Network implements Driver {
   readonly watchers = new Set<() => void>();
   readonly locks = new DriverLocks(this, { handleSignals: false });
   readonly breakers = new Set<(error: Error) => void>();
+  readonly connections: { commands: number; isForgotten: boolean }[] = [];
   sent: string[] = [];
   open = () => sleep(1);
   beforeReply = () => Promise.resolve();
@@ -26,7 +27,11 @@ class Network implements Driver {
 
   duplicate(): Promise<Transport> {
     let latest: Promise<unknown> = Promise.resolve();
+    const connection = { commands: 0, isForgotten: false };
+    this.connections.push(connection);
     const send = (command: Command) => {
+      if (connection.isForgotten) return new Promise(ignore);
+      connection.commands++;
       this.sent.push(command.join(' '));
       latest = latest.catch(ignore).then(this.beforeReply).then(() => (command[1] === 'taken' ? null : 1));
       return latest;
@@ -47,6 +52,12 @@ class Network implements Driver {
     assert.equal(await this.outcome(10_000), 'ok');
     for (const onBreak of this.breakers) onBreak(new Error('read ECONNRESET'));
     this.sent = [];
+  }
+
+  /** Takes a lock, and rests. A proxy then forgets all connections but the first `kept`. */
+  async restAndForget(kept = 0): Promise<void> {
+    assert.equal(await this.outcome(20_000), 'ok');
+    for (const connection of this.connections.slice(kept)) connection.isForgotten = true;
   }
 
   /** Returns a list that gets the outcomes of the callers. */
@@ -115,6 +126,16 @@ for (const wait of [0, 200]) {
   });
 }
 
+scene('an overdue caller awaits no further turn of a busy event loop', async (network) => {
+  await network.outcome(100);
+  network.beforeReply = () => new Promise(ignore);
+  const outcomes = network.start(1, 'free', { wait: 0 });
+  await pass(1);
+  jump(3600);
+  await pass(0);
+  assert.deepEqual(outcomes, ['LockError']);
+});
+
 scene('a refused connection causes no release', async (network) => {
   await network.useAndBreak();
   network.open = () => Promise.reject(new Error('connect ECONNREFUSED'));
@@ -151,6 +172,32 @@ scene('nothing is sent soon after the last lock', async (network) => {
   await pass(30_000);
   assert.deepEqual(network.sent, []);
   assert.equal(await network.outcome(100), 'ok');
+});
+
+scene('after a rest, a short wait has time for a check and an opening', async (network) => {
+  await network.restAndForget();
+  network.open = () => sleep(1200);
+  assert.equal(await network.outcome(3000, 200), 'ok');
+});
+
+for (const kept of [0, 1]) {
+  scene(`after a rest, a check costs no short lease (${kept} connections work)`, async (network) => {
+    await network.restAndForget(kept);
+    await Promise.all([network.locks.using('free', { ttl: 900, cooldown: 900, wait: 0 }, () => sleep(3000)), pass(5000)]);
+  });
+}
+
+scene('refused openings do not put all extensions on one connection', async (network) => {
+  const holds = Array.from({ length: 1500 }, (_, index) => network.locks.acquire(`free${index}`));
+  await Promise.all([...holds, pass(9900)]);
+  for (const connection of network.connections) connection.commands = 0;
+  const replies = sleep(1000);
+  network.beforeReply = () => replies;
+  network.open = () => Promise.reject(new Error('connect ECONNREFUSED'));
+  await pass(200);
+  network.open = () => sleep(1);
+  await pass(700);
+  assert.ok(Math.max(...network.connections.map(({ commands }) => commands)) < 750);
 });
 
 scene('64 callers of a key ask, and so do shared and nested ones', async (network) => {

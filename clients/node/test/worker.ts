@@ -141,7 +141,7 @@ async function main(): Promise<void> {
     else if (words[0] === 'crowd' && !words.includes('nested=1')) void crowd(locks, fieldsOf(words.slice(1)));
     else forWork.push(words);
   });
-  console.log('ready positions=64');
+  console.log('ready');
   await once(input, 'close');
   close();
   process.stdin.destroy();
