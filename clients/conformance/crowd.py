@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 from processes import Process
 from scene import pairs
@@ -10,12 +11,16 @@ from servers import PATIENCE_S
 TICK_S = 0.05
 # The limit Time: a wait ends this soon after its limit.
 GRACE_S = 4.0
+# On a busy machine, a worker gets up to this much more time for its waits for a core.
+MOST_CORE_WAIT_S = 2.0
+TICKS_OF_A_SAMPLE = 10
 
 
 @dataclass
 class Call:
     """One `call` of a worker. Its owner contains its name."""
 
+    worker: Process = field(repr=False)
     name: str
     key: str
     options: dict[str, int]
@@ -39,10 +44,12 @@ class Crowd:
         self.workers = workers
         self.calls: list[Call] = []
         self.stalls: list[tuple[float, float]] = []  # when the harness woke up, and how late
+        # when each worker was sampled, and for how long its threads had waited for a core until then
+        self.core_waits: dict[Process, list[tuple[float, dict[str, float]]]] = {worker: [] for worker in workers}
 
     def call(self, worker: Process, key: str, work: int = 0, **options: int) -> Call:
         number = len(self.calls)
-        call = Call(f"call{number}", key, {"work": work, **options})
+        call = Call(worker, f"call{number}", key, {"work": work, **options})
         self.calls.append(call)
         worker.send(" ".join(["call", *pairs({"id": number, "name": call.name, "key": key, **call.options})]))
         return call
@@ -52,6 +59,8 @@ class Crowd:
         time.sleep(TICK_S)
         self.stalls.append((time.time(), time.time() - due))
         for worker in self.workers:
+            if len(self.stalls) % TICKS_OF_A_SAMPLE == 0:
+                self.core_waits[worker].append((time.time(), worker.core_waits_s()))
             while not worker.lines.empty():
                 number, at_ms, event, *rest = worker.read("call").split()
                 call = self.calls[int(number)]
@@ -75,7 +84,13 @@ class Crowd:
         self.expect("result", *self.calls)
 
     def is_late(self, call: Call, limit_s: float) -> bool:
-        """A worker is not at fault for the time in which the machine had no core even for the harness."""
         excess_s = call.waited_s - limit_s - GRACE_S
+        return excess_s > 0 and excess_s > self.time_without_core_s(call)
+
+    def time_without_core_s(self, call: Call) -> float:
+        """All threads count, because in Python one that waits for a core can hold up the others."""
         start, end = call.times["asks"], call.wait_end
-        return excess_s > 0 and excess_s > sum(late for at, late in self.stalls if start < at and at - late < end)
+        of_harness = sum(late for at, late in self.stalls if start < at and at - late < end)
+        samples = [waits for at, waits in self.core_waits[call.worker] if start < at < end]
+        of_worker = sum(new[thread] - old.get(thread, 0) for old, new in pairwise(samples) for thread in new)
+        return max(of_harness, min(of_worker, MOST_CORE_WAIT_S))

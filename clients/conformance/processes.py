@@ -117,6 +117,14 @@ class Process:
                 states.append((thread / "stat").read_text().rpartition(")")[2].split()[0])
         return "R" not in states and "D" not in states
 
+    def core_waits_s(self) -> dict[str, float]:
+        """Returns for how long each thread has waited for a core so far."""
+        waits = {}
+        for thread in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with suppress(OSError):  # The thread has ended.
+                waits[thread.name] = int((thread / "schedstat").read_text().split()[1]) / 1e9
+        return waits
+
     def allow_sleep(self, sleep_s: float, limit_s: float = PATIENCE_S) -> None:
         """Waits until the program prints a line, or has slept this long. A wait for a core is no sleep."""
         end = time.monotonic() + limit_s
