@@ -146,7 +146,7 @@ class Sentinel(Single):
         for replica in self.replicas:
             wait_for_link(replica)
 
-    def distance_replicas(self, round_trip_s: float) -> None:
+    def distance_replicas(self, round_trip_s: float) -> Proxy:
         """Lets the replicas follow through a proxy. A sentinel would undo that, but only after its long period."""
         proxy = self.proxy()
         proxy.round_trip_s = round_trip_s
@@ -154,6 +154,7 @@ class Sentinel(Single):
             replica.call("REPLICAOF", HOST, proxy.port)
         self.wait_for_replicas()
         self.wait_until_ready()
+        return proxy
 
     def wait_until_ready(self) -> None:
         eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "probe", "harness", 60_000))
