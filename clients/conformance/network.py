@@ -77,7 +77,7 @@ class Network:
         self.commands.append(command)
         if command.owner:
             earlier = self.in_line.setdefault((command.name, command.owner), command)
-            # After a freeze, the tries that have waited for their handshakes arrive together.
+            # A freeze delays the handshakes of new connections. Their commands then arrive together, and do not count.
             has_waited = command.at - earlier.at > ANSWERING_S
             is_answering = not earlier.link.is_cut and command.at - earlier.link.replied_at < ANSWERING_S
             command.is_needless = has_waited and is_answering

@@ -24,7 +24,7 @@ const (
 type queueName struct {
 	kind    queueKind
 	subject string // the keys, or the address of the master
-	pace    int    // of extensions: a short lease cannot wait while those of much longer ones are silent
+	pace    int    // groups extensions by timeout, so that long leases do not delay short ones
 }
 
 // queues keep a crowd out of the pools of go-redis. There, it would delay the program's own commands, the wait for a

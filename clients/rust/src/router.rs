@@ -66,7 +66,7 @@ pub(crate) struct Router {
     nodes: Mutex<Vec<Arc<Master>>>,
     /// The master of each slot. `None` stands for all other slots, and all keys outside a cluster.
     masters: Mutex<HashMap<Option<Slot>, Arc<Master>>>,
-    /// What the latest search has learned of a cluster.
+    /// The cluster's slot map, from the latest search.
     shards: Mutex<Shards>,
     latest_search: Arc<tokio::sync::Mutex<Option<Search>>>,
     /// The master that the sentinels have named last. It stays in use while they name no master.
