@@ -55,14 +55,18 @@ class Release:
         self.master = new
 
     def stop(self, pod: Server) -> None:
-        def has_aof() -> bool:
-            info = pod.client.info("persistence")
-            return not info["aof_rewrite_in_progress"] and not info["aof_rewrite_scheduled"]
+        """A replica refuses SIGTERM while it writes its first AOF. That can begin at any time, after a full sync."""
+        signals = 0
 
-        # A replica ignores SIGTERM while it writes its first AOF.
-        eventually("the AOF is complete", has_aof)
-        pod.process.terminate()
-        assert pod.process.wait(PATIENCE_S) == 0
+        def has_stopped() -> bool:
+            nonlocal signals
+            if (pod.folder / "log").read_text().count("Writing initial AOF, can't exit") == signals:
+                pod.process.terminate()
+                signals += 1
+            return pod.process.poll() is not None
+
+        eventually("the pod stops", has_stopped)
+        assert pod.process.returncode == 0
 
     def launch(self, pod: Server, *more_lines: str) -> None:
         lines = ["bind 127.0.0.1", f"port {pod.port}", *server_lines(self.chart), *more_lines]
