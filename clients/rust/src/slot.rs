@@ -14,10 +14,15 @@ pub(crate) fn slot_of(_key: &[u8]) -> Slot {
 }
 
 /// The crate `redis` does not tell the number of a slot.
-pub(crate) fn number_of(_slot: Slot) -> Option<u16> {
-    #[cfg(feature = "cluster")]
-    return (0..16_384).find(|number| Slot::new(*number) == Some(_slot));
-    #[cfg(not(feature = "cluster"))]
+#[cfg(feature = "cluster")]
+pub(crate) fn number_of(slot: Slot) -> Option<u16> {
+    static NUMBERS: LazyLock<HashMap<Slot, u16>> =
+        LazyLock::new(|| (0..16_384).filter_map(|it| Some((Slot::new(it)?, it))).collect());
+    NUMBERS.get(&slot).copied()
+}
+
+#[cfg(not(feature = "cluster"))]
+pub(crate) fn number_of((): Slot) -> Option<u16> {
     None
 }
 
