@@ -112,6 +112,21 @@ def test_local_queue(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
+def test_one_round_trip_can_fill_a_large_limit(scene: Scene) -> None:
+    limit = POSITIONS + 10
+    worker = scene.worker()
+    scene.take()
+    crowd = Crowd(worker)
+    for _ in range(limit + 10):
+        crowd.call(worker, "k", limit=limit)
+    crowd.expect("asks", *crowd.calls)
+    scene.expect_waiters(limit)
+    scene.free()
+    crowd.finish()
+    assert all(call.outcome == "ok" for call in crowd.calls)
+
+
+@pytest.mark.setups("single")
 @pytest.mark.urgent
 def test_holder_passes_waiters(scene: Scene) -> None:
     """The server needs 15 s to answer each waiter once. That is longer than the holder's lease."""

@@ -24,7 +24,7 @@ const (
 type queueName struct {
 	kind    queueKind
 	subject string // the keys, or the address of the master
-	pace    int    // groups extensions by timeout, so that long leases do not delay short ones
+	class   int    // groups callers by width, and extensions by timeout, so that long leases do not delay short ones
 }
 
 // queues keep a crowd out of the pools of go-redis. There, it would delay the program's own commands, the wait for a

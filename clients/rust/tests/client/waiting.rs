@@ -110,14 +110,3 @@ async fn an_owner_cannot_lock_a_key_twice() {
     release(both).await;
     release(lock(&["b"]).acquire().await.expect("a free lock")).await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn as_many_callers_as_a_limit_allows_ask_the_server_together() {
-    let server = Server::start();
-    let lock = seat(server.port());
-    let _held = lock.acquire().await.expect("a free lock");
-    for _ in 0..150 {
-        tokio::spawn(lock.clone().limit(100).acquire());
-    }
-    expect_waiters(&mut server.client(), 100);
-}

@@ -13,19 +13,27 @@ import java.util.Set;
 final class LocalQueue {
     static final int WIDTH = 64;
 
-    /** The waiters for one list of keys. Somebody waits outside only while WIDTH waiters are inside. */
+    private record Name(List<String> keys, int width) {
+        /** One round trip must be able to fill a large limit. */
+        Name(Request request) {
+            this(request.keys, Math.max(WIDTH, request.options.limit));
+        }
+    }
+
+    /** The waiters for one list of keys. Somebody waits outside only while the whole width is in use. */
     private static final class Crowd {
         final Set<Runnable> outside = new LinkedHashSet<>();
         /** How many waiters may ask the server. */
         int inside;
     }
 
-    private final Map<List<String>, Crowd> crowds = new HashMap<>();
+    private final Map<Name, Crowd> crowds = new HashMap<>();
 
     /** Runs the waiter now, or when it is its turn. */
-    void enter(List<String> keys, Runnable waiter) {
-        Crowd crowd = crowds.computeIfAbsent(keys, unused -> new Crowd());
-        if (crowd.inside == WIDTH) {
+    void enter(Request request, Runnable waiter) {
+        Name name = new Name(request);
+        Crowd crowd = crowds.computeIfAbsent(name, unused -> new Crowd());
+        if (crowd.inside == name.width) {
             crowd.outside.add(waiter);
         } else {
             crowd.inside++;
@@ -34,14 +42,15 @@ final class LocalQueue {
     }
 
     /** Must be called once after each `enter`, with the same objects. */
-    void leave(List<String> keys, Runnable waiter) {
-        Crowd crowd = crowds.get(keys);
+    void leave(Request request, Runnable waiter) {
+        Name name = new Name(request);
+        Crowd crowd = crowds.get(name);
         if (crowd == null) return;
         boolean wasOutside = crowd.outside.remove(waiter);
         if (wasOutside) return;
         if (crowd.outside.isEmpty()) {
             crowd.inside--;
-            if (crowd.inside == 0) crowds.remove(keys);
+            if (crowd.inside == 0) crowds.remove(name);
             return;
         }
         // The next waiter replaces this one, so the count stays.
