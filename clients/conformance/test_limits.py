@@ -112,6 +112,53 @@ def test_local_queue(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
+@pytest.mark.parametrize("ending", ["wait", "cancel"])
+def test_newcomers_pass_the_local_queue_after_a_caller_has_given_up(scene: Scene, ending: str) -> None:
+    """Otherwise short waits run out soon after the local queue, and the process gets no turns beside another one."""
+    worker = scene.worker()
+    scene.take()
+    crowd = Crowd(worker)
+    for _ in range(POSITIONS - 1):
+        crowd.call(worker, "k")
+    scene.expect_waiters(POSITIONS - 1)
+    leaver = crowd.call(worker, "k", **{ending: 1000})
+    crowd.expect("result", leaver)
+    scene.expect_waiters(POSITIONS - 1)
+
+    for _ in range(POSITIONS + 10):
+        crowd.call(worker, "k")
+    crowd.expect("asks", *crowd.calls)
+    scene.expect_waiters(2 * POSITIONS)
+    crowd.pause(0.5)
+    assert scene.server.waiters("k") == 2 * POSITIONS
+    scene.free()
+    crowd.finish()
+    assert all(call.outcome == "ok" for call in crowd.calls if call is not leaver)
+
+
+@pytest.mark.setups("single")
+def test_callers_keep_their_order_after_a_grant(scene: Scene) -> None:
+    worker = scene.worker()
+    scene.take()
+    crowd = Crowd(worker)
+    holder = crowd.call(worker, "k", work=LONG)
+    scene.expect_waiters(1)
+    for _ in range(POSITIONS - 2):
+        crowd.call(worker, "k")
+    scene.expect_waiters(POSITIONS - 1)
+    crowd.expect("result", crowd.call(worker, "k", wait=1000))
+    scene.free()
+    crowd.expect("held", holder)
+
+    for _ in range(10):
+        crowd.call(worker, "k")
+    crowd.expect("asks", *crowd.calls)
+    scene.expect_waiters(POSITIONS)
+    crowd.pause(0.5)
+    assert scene.server.waiters("k") == POSITIONS
+
+
+@pytest.mark.setups("single")
 def test_one_round_trip_can_fill_a_large_limit(scene: Scene) -> None:
     limit = POSITIONS + 10
     worker = scene.worker()

@@ -15,6 +15,7 @@ type queueKind int
 
 const (
 	ofCallers    queueKind = iota // those of one list of keys
+	ofNewcomers                   // callers that pass that queue, because short waits would run out soon after it
 	ofRequests                    // LOCK.ACQUIRE
 	ofReleases                    // the commands that end a hold or a wait
 	ofExtensions                  // LOCK.EXTEND
@@ -36,13 +37,14 @@ type queues struct {
 
 // queue lets a limited number of turns run at a time.
 type queue struct {
-	all      *queues
-	name     queueName
-	width    int
-	running  int
-	waiting  []*turn // by rank, and then by arrival
-	failures int     // in a row
-	isPaused bool    // a turn has just begun, despite the failures
+	all        *queues
+	name       queueName
+	width      int
+	running    int
+	waiting    []*turn // by rank, and then by arrival
+	failures   int     // in a row
+	isPaused   bool    // a turn has just begun, despite the failures
+	hasGivenUp bool    // the latest caller that had its turn has got no lock
 }
 
 type turn struct {
@@ -57,6 +59,9 @@ type turn struct {
 func (qs *queues) join(name queueName, width int, rank instant, patience time.Duration) *turn {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
+	if qs.hasRoomForNewcomer(name) {
+		name.kind = ofNewcomers
+	}
 	q := qs.byName[name]
 	if q == nil {
 		q = &queue{all: qs, name: name, width: width}
@@ -67,6 +72,17 @@ func (qs *queues) join(name queueName, width int, rank instant, patience time.Du
 	q.waiting = slices.Insert(q.waiting, position, t)
 	q.advance()
 	return t
+}
+
+// hasRoomForNewcomer reports whether a new caller passes this queue. The caller has the mutex.
+func (qs *queues) hasRoomForNewcomer(name queueName) bool {
+	q := qs.byName[name]
+	if q == nil || !q.hasGivenUp || q.running < q.width {
+		return false
+	}
+	name.kind = ofNewcomers
+	newcomers := qs.byName[name]
+	return newcomers == nil || newcomers.running < newcomers.width
 }
 
 // advance begins the turns that have room. The caller has the mutex.

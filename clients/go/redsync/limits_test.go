@@ -113,3 +113,21 @@ func TestOnly64CallersOfAKeyJoinTheQueue(t *testing.T) {
 		check(t, <-done)
 	}
 }
+
+func TestNewcomersPassTheLocalQueueAfterACallerHasGivenUp(t *testing.T) {
+	t.Parallel()
+	servers, rs := start(t, 1)
+	lock(t, rs.NewMutex("key", patient))
+	wait := func(callers int) {
+		for range callers {
+			go rs.NewMutex("key", patient, redsync.WithRetryDelay(time.Hour)).LockContext(t.Context())
+		}
+	}
+	wait(63)
+	waitFor(t, servers[0], "waiters:63")
+	if err := rs.NewMutex("key", patient, redsync.WithTries(2)).Lock(); err == nil {
+		t.Fatal("two holders")
+	}
+	wait(100)
+	waitFor(t, servers[0], "waiters:128")
+}

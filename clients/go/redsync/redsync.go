@@ -55,7 +55,7 @@ type Redsync struct {
 
 // New returns a Redsync that uses the given connection pools. Each connection pool must connect to a different server.
 func New(pools ...redis.Pool) *Redsync {
-	return &Redsync{pools: pools, foreignKeys: &foreignKeys{}, queues: &queues{byKey: map[string][]chan struct{}{}}}
+	return &Redsync{pools: pools, foreignKeys: &foreignKeys{}, queues: &queues{byKey: map[string]*queue{}}}
 }
 
 // NewMutex returns a mutex for the key with this name.

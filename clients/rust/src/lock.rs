@@ -4,11 +4,12 @@ use crate::client::Client;
 use crate::clock::{BootTime, millis};
 use crate::connection::PATIENCE;
 use crate::error::Error;
+use crate::local_queue::Turn;
 use crate::master::{Lane, Route};
 use crate::owner::Owner;
 use redis::Cmd;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
 /// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
 const CANCEL_MS: u64 = 10_000;
@@ -218,7 +219,7 @@ impl Lock {
     }
 
     /// Waits in the local queue, at most for the time of the wait. Keep the result until the grant.
-    pub(crate) async fn local_turn(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn local_turn(&self) -> Option<Turn> {
         // The server grants shared requests together, and finds only the deadlocks that it sees.
         let may_hold = self.owner.is_some() || !self.enclosing.is_empty();
         let wait = self.wait.unwrap_or(Duration::MAX);
@@ -226,8 +227,8 @@ impl Lock {
             return None;
         }
         let limit = if let Mode::Limit(limit) = self.mode { limit } else { 1 };
-        let turn = self.client.queues().of(&self.keys, limit).acquire_owned();
-        tokio::time::timeout(wait, turn).await.ok()?.ok()
+        let turn = self.client.queues().of(&self.keys, limit).turn();
+        tokio::time::timeout(wait, turn).await.ok()
     }
 
     /// Waits until the caller has stopped waiting for the lock, or the client is closed.

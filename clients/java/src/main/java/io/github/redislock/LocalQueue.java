@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
@@ -25,6 +26,21 @@ final class LocalQueue {
         final Set<Runnable> outside = new LinkedHashSet<>();
         /** How many waiters may ask the server. */
         int inside;
+        /** They ask beside the others, because short waits would run out soon after the local queue. */
+        final Set<Runnable> newcomers = new HashSet<>();
+        /** Whether the latest waiter to leave the inside has given up. */
+        boolean hasGivenUp;
+
+        /** Gives the room of a waiter that has left to the next one. */
+        void replaceOne() {
+            if (outside.isEmpty()) {
+                inside--;
+                return;
+            }
+            Runnable next = outside.iterator().next();
+            outside.remove(next);
+            next.run();
+        }
     }
 
     private final Map<Name, Crowd> crowds = new HashMap<>();
@@ -33,29 +49,27 @@ final class LocalQueue {
     void enter(Request request, Runnable waiter) {
         Name name = new Name(request);
         Crowd crowd = crowds.computeIfAbsent(name, unused -> new Crowd());
-        if (crowd.inside == name.width) {
-            crowd.outside.add(waiter);
-        } else {
+        if (crowd.inside < name.width) {
             crowd.inside++;
             waiter.run();
+        } else if (crowd.hasGivenUp && crowd.newcomers.size() < name.width) {
+            crowd.newcomers.add(waiter);
+            waiter.run();
+        } else {
+            crowd.outside.add(waiter);
         }
     }
 
     /** Must be called once after each `enter`, with the same objects. */
-    void leave(Request request, Runnable waiter) {
+    void leave(Request request, Runnable waiter, boolean isGranted) {
         Name name = new Name(request);
         Crowd crowd = crowds.get(name);
         if (crowd == null) return;
-        boolean wasOutside = crowd.outside.remove(waiter);
-        if (wasOutside) return;
-        if (crowd.outside.isEmpty()) {
-            crowd.inside--;
-            if (crowd.inside == 0) crowds.remove(name);
-            return;
+        boolean wasInside = !crowd.outside.remove(waiter) && !crowd.newcomers.remove(waiter);
+        if (wasInside) {
+            crowd.hasGivenUp = !isGranted;
+            crowd.replaceOne();
         }
-        // The next waiter replaces this one, so the count stays.
-        Runnable next = crowd.outside.iterator().next();
-        crowd.outside.remove(next);
-        next.run();
+        if (crowd.inside == 0 && crowd.newcomers.isEmpty()) crowds.remove(name);
     }
 }
