@@ -61,3 +61,31 @@ func TestACrowdWaitsOutsideThePool(t *testing.T) {
 		})
 	}
 }
+
+// With a part of the pool, each waiter of a large crowd would ask so rarely that its position expires.
+func TestWaitersMayUseTheWholePool(t *testing.T) {
+	t.Parallel()
+	const poolSize, waiters = 10, 150
+	s := startServer(t)
+	var running atomic.Int64
+	var isWatched, hasFilledThePool atomic.Bool
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address, PoolSize: poolSize}))
+	client.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if running.Add(1) >= poolSize && isWatched.Load() {
+			hasFilledThePool.Store(true)
+		}
+		defer running.Add(-1)
+		time.Sleep(100 * time.Millisecond)
+		return next(ctx, cmd)
+	}))
+	locks := closing(t, redislock.New(client, longLease))
+	logger, _ := logFile(t)
+	work := func(context.Context, int64) error { return nil }
+	for number := range waiters {
+		check(t, s.Do(t.Context(), "LOCK.ACQUIRE", number, "other", 600_000).Err())
+		go locks.Do(t.Context(), fmt.Sprint(number), work, logger, redislock.WithAtMost(time.Hour)) // It never blocks.
+	}
+	eventually(t, "only timers cause requests", func() bool { return s.calls(t, "lock.acquire") > 4*waiters })
+	isWatched.Store(true)
+	eventually(t, "the requests fill the pool", hasFilledThePool.Load)
+}
