@@ -3,8 +3,9 @@
 use super::support::{Proxy, Server, now};
 use super::{KEY, LONG, SECOND, WAIT, client_of, kind_of, release, until};
 use redis_lock_client::{Client, ErrorKind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// Returns a proxy that delays its first piece of data, and all that arrives meanwhile.
 fn slow_at_first(server: &Server, delay: Duration) -> Proxy {
@@ -67,4 +68,31 @@ async fn a_short_wait_gives_a_later_connection_as_much_time_as_a_wait_of_zero() 
     let result = lock.session().wait(SECOND / 2).acquire().await;
     assert_eq!(kind_of(result), Some(ErrorKind::Unavailable));
     assert!(start.elapsed() >= SECOND * 3 / 2, "{:?}", start.elapsed());
+}
+
+#[tokio::test]
+async fn a_burst_of_releases_does_not_wait_for_a_slow_opening() {
+    static DELAY_MS: AtomicU64 = AtomicU64::new(150);
+    let server = Server::start();
+    let mut client = server.client();
+    let delay = || Duration::from_millis(DELAY_MS.load(Ordering::Relaxed));
+    let proxy = Proxy::with_delay(move |_, _| std::thread::sleep(delay()));
+    proxy.lead_to(server.port());
+    let locks = client_of(proxy.port());
+    let acquire = |key: u32| locks.lock(key.to_string()).ttl(LONG).acquire();
+    let guards = JoinSet::from_iter((0..100).map(acquire)).join_all().await;
+    let id = |line: &str| line.split(['=', ' ']).nth(1)?.parse::<u32>().ok();
+    let last_id = client.text("CLIENT LIST").lines().filter_map(id).max();
+
+    // A release that waited would now get its new connection.
+    DELAY_MS.store(40, Ordering::Relaxed);
+    let releases = guards.into_iter().map(|guard| release(guard.expect("a free lock")));
+    let start = now();
+    JoinSet::from_iter(releases).join_all().await;
+    let may_have_repeated = start.elapsed() > SECOND; // After a stall, any connection may be used.
+    let connections = client.text("CLIENT LIST").to_lowercase();
+    let newer = Vec::from_iter(connections.lines().filter(|line| id(line) > last_id));
+    assert!(!newer.is_empty(), "later releases get no connection of their own");
+    let has_waited = newer.iter().any(|it| it.contains("cmd=lock.release"));
+    assert!(!has_waited || may_have_repeated, "{connections}");
 }
