@@ -17,7 +17,8 @@ import pytest
 import redis.asyncio
 import valkey.asyncio
 from conftest import LONG, Run
-from servers import Server, eventually, free_port
+from proxy import Proxy
+from servers import PATIENCE_S, Server, eventually, free_port
 from setups import HOST, Single
 
 from redislock import AsyncLocks, Lock, Locks
@@ -231,6 +232,28 @@ async def test_waiting_threads_share_their_looks_at_silent_connections(
     await asyncio.gather(*(locks.acquire(f"order:{number}") for number in range(16)), return_exceptions=True)
     assert len(looks) < 20 + 60 * (looks[-1] - looks[0])
     await locks.close()
+
+
+async def test_the_local_queue_gives_no_short_wait_the_connect_timeout(server: Server) -> None:
+    server.freeze()
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=server.port, socket_timeout=600), wait=0.2)
+    callers = asyncio.gather(*(locks.acquire("k") for _ in range(100)), return_exceptions=True)
+    assert all(isinstance(it, redis.TimeoutError) for it in await asyncio.wait_for(callers, PATIENCE_S))
+    await locks.close()
+
+
+def test_a_try_outlasts_an_opening_that_hangs(server: Server) -> None:
+    proxy = Proxy(server.port)
+    with closing(Locks(redis.Redis(HOST, proxy.port, socket_timeout=600), ttl=LONG, wait=0)) as locks:
+        locks.acquire("k").release()
+        proxy.opening_s = 600
+        proxy.close_all()
+        time.sleep(0.1)  # No request is sent, so no release opens further connections.
+        with pytest.raises(redis.TimeoutError):
+            locks.acquire("k", wait=4)  # Its last opening is young, so the next request awaits that one.
+        proxy.opening_s = 0
+        locks.acquire("k").release()
+    proxy.kill()
 
 
 def test_an_unset_timeout_is_that_of_the_library() -> None:
