@@ -33,6 +33,24 @@ def test_first_opening_counts_once(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
+@pytest.mark.urgent
+def test_short_wait_whose_new_connection_falls_silent(scene: Scene) -> None:
+    """The package gives up that connection shortly before the limit Time. A last request must not exceed the limit."""
+    proxy = scene.setup.reroute()
+    worker = scene.worker()
+    crowd = Crowd(worker)
+    crowd.call(worker, "k")
+    crowd.finish()
+    proxy.silent_after = b"ACQUIRE"
+    proxy.close_all()
+    crowd.pause(0.5)
+    call = crowd.call(worker, "k", wait=200)
+    crowd.finish()
+    assert not call.token
+    assert not crowd.is_late(call, 0.2), call
+
+
+@pytest.mark.setups("single")
 def test_idle_blocker_is_closed(scene: Scene) -> None:
     network = Network(scene.setup)
     worker = scene.holder("held")
