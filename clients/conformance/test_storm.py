@@ -96,7 +96,8 @@ def check_work(storm: Storm) -> Iterator[str]:
         calls = [it for it in storm.crowd.calls if phase.start <= it.times["asks"] < phase.end]
         lives_s = sum(it.times["result"] - it.times["asks"] for it in calls)
         due_extensions = 1 + length_s // (KEPT_TTL_MS / 3000)
-        redirections = int(phase.fault in ("fail_over", "move_slot"))
+        # An extension is repeated after a redirection, and if its connection is silent.
+        repetitions = int(phase.fault in ("fail_over", "move_slot", "freeze", "go_silent"))
         costs = {
             "seconds of recovery": (round(phase.end - phase.healed), RECOVERY_S - 1),
             "commands of calls": (
@@ -105,7 +106,7 @@ def check_work(storm: Storm) -> Iterator[str]:
             ),
             "extensions": (
                 sum(phase.start <= it.at < phase.end for it in commands["kept"]),
-                KEPT * (CHECKS_OF_A_HOLD + due_extensions + redirections),
+                KEPT * (CHECKS_OF_A_HOLD + due_extensions + repetitions),
             ),
             "new connections": (
                 sum(phase.start <= it.opened_at < phase.end for it in storm.network.links),
