@@ -159,6 +159,7 @@ final class Router {
         sender.send(masterAt(address), asking, reply -> {
             hasReplied |= reply.isFromServer();
             hasReached |= hasReplied;
+            if (reply.failed() && !isSound(address) && !isClosed()) topology.onTrouble();
 
             // A command that was never sent cannot run twice, so it may try one other server.
             boolean mayTryOther = !reply.wasSent() && hops == 0 && !isClosed;

@@ -20,5 +20,8 @@ interface Topology {
 
     default void onRedirection() {}
 
+    /** A command has failed in a way that suggests another master. Many commands report the same trouble. */
+    default void onTrouble() {}
+
     void close();
 }
