@@ -15,8 +15,6 @@ from setups import Single
 DELAY_S = 0.001
 # A connection that has replied this recently still answers. No package suspects it so soon.
 ANSWERING_S = 0.25
-# A package may give up a connection that is silent for this long.
-SILENT_S = 1.0
 # A port in a reply of a sentinel or a cluster: after its host, or after the name of its field.
 PORT = re.compile(rb"((?:127\.0\.0\.1|port)(?:[: ]|\r\n:|\r\n\$4\r\n))(\d{4})\b")
 
@@ -77,14 +75,12 @@ class Network:
 
     def arrive(self, command: Command) -> None:
         self.commands.append(command)
-        if command.owner:
+        # Only a slow server has a line. After silence, the tries of one lock may overlap, and only their number counts.
+        if command.owner and self.gap_s:
             earlier = self.in_line.setdefault((command.name, command.owner), command)
-            # A freeze delays the handshakes of new connections. Their commands then arrive together, and do not count.
             has_waited = command.at - earlier.at > ANSWERING_S
             is_answering = not earlier.link.is_cut and command.at - earlier.link.replied_at < ANSWERING_S
-            # A repetition that silence has caused can wait for its connection until the freeze ends.
-            has_met_silence = earlier.link.silence_ended_at - earlier.at > SILENT_S
-            command.is_needless = has_waited and is_answering and not has_met_silence
+            command.is_needless = has_waited and is_answering
 
     def depart(self, command: Command) -> None:
         """Waits for the command's turn. The connections take turns, as on a busy server."""
@@ -122,8 +118,5 @@ class Tap(Proxy):
 
     def _replies(self, link: Link, chunks: Iterator[bytes]) -> Iterator[bytes]:
         for chunk in chunks:
-            at = time.time()
-            if at - link.replied_at > SILENT_S:
-                link.silence_ended_at = at
-            link.replied_at = at
+            link.replied_at = time.time()
             yield PORT.sub(self.network.translate, chunk)

@@ -25,7 +25,6 @@ class Link:
     used_at: float = field(default_factory=time.monotonic)
     opened_at: float = field(default_factory=time.time)
     replied_at: float = 0.0
-    silence_ended_at: float = 0.0
 
     def close(self) -> None:
         self.is_cut = True
