@@ -9,7 +9,9 @@ from collections.abc import Iterator
 import pytest
 from crowd import Call
 from network import Command
+from processes import Process
 from scene import Scene
+from setups import CONNECT_TIMEOUT_MS
 from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
@@ -17,10 +19,11 @@ SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
 # Only the setup with replicas has all faults, so it is the one that always runs.
 SETUPS = ("single", "sentinel", "cluster") if os.environ.get("SETUPS") or os.environ.get("EVERYTHING") else ["sentinel"]
 
-# A call may send this many commands, and more for each second of its life. A waiter without a subscription asks 20
-# times a second, but none stays without one for long.
+# A call may send this many commands, and more for each second of its life.
 COMMANDS_OF_A_CALL = 4
 COMMANDS_A_SECOND = 4
+# A waiter without a subscription polls. Only after a silent address may it stay without one for long.
+POLLS_A_SECOND = 20
 # A hold may check its lock when a fault begins, and when it ends.
 CHECKS_OF_A_HOLD = 2
 # A worker may replace its connections when a fault begins and when it ends, and try more meanwhile. Go has about 50.
@@ -85,8 +88,21 @@ def check_time(storm: Storm) -> Iterator[str]:
             yield f"Time: in {fault_at(storm, call.times['asks'])}, {call.waited_s:.1f} s for {call}"
 
 
+def late_subscription(storm: Storm, worker: Process) -> tuple[float, float]:
+    """From the end of the silence to the next subscription. A silent opening can take the whole connect timeout."""
+    healed = next(phase.healed for phase in storm.phases if phase.fault == "go_silent")
+    channel = f":{worker.process.pid}:grants:"
+    subscribed = [it.at for it in storm.network.since(healed) if it.name == "SUBSCRIBE" and channel in it.words[1]]
+    return healed, min([*subscribed, healed + CONNECT_TIMEOUT_MS / 1000])
+
+
+def overlap_s(call: Call, start: float, end: float) -> float:
+    return max(0, min(call.wait_end, end) - max(call.times["asks"], start))
+
+
 def check_work(storm: Storm) -> Iterator[str]:
     commands = commands_by_name(storm)
+    unsubscribed = {worker: late_subscription(storm, worker) for worker in storm.crowd.workers}
     if storm.kept_lost:
         yield f"Work: {storm.kept_lost} of {KEPT} held locks are lost"
     if needless := [it for it in storm.network.commands if it.is_needless]:
@@ -95,6 +111,7 @@ def check_work(storm: Storm) -> Iterator[str]:
         length_s = phase.end - phase.start
         calls = [it for it in storm.crowd.calls if phase.start <= it.times["asks"] < phase.end]
         lives_s = sum(it.times["result"] - it.times["asks"] for it in calls)
+        polling_s = sum(overlap_s(it, *unsubscribed[it.worker]) for it in calls)
         due_extensions = 1 + length_s // (KEPT_TTL_MS / 3000)
         # An extension is repeated after a redirection, and if its connection is silent.
         repetitions = int(phase.fault in ("fail_over", "move_slot", "freeze", "go_silent"))
@@ -102,7 +119,7 @@ def check_work(storm: Storm) -> Iterator[str]:
             "seconds of recovery": (round(phase.end - phase.healed), RECOVERY_S - 1),
             "commands of calls": (
                 sum(len(commands[it.name]) for it in calls),
-                COMMANDS_OF_A_CALL * len(calls) + COMMANDS_A_SECOND * lives_s,
+                COMMANDS_OF_A_CALL * len(calls) + COMMANDS_A_SECOND * lives_s + POLLS_A_SECOND * polling_s,
             ),
             "extensions": (
                 sum(phase.start <= it.at < phase.end for it in commands["kept"]),
