@@ -1,5 +1,6 @@
 """One holder and the four limits of clients/README.md, under a crowd and one fault after another."""
 
+import math
 import os
 import time
 import zlib
@@ -12,7 +13,7 @@ from network import Command
 from processes import Process
 from scene import Scene
 from setups import CONNECT_TIMEOUT_MS
-from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Storm
+from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Phase, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
@@ -26,6 +27,8 @@ COMMANDS_A_SECOND = 4
 POLLS_A_SECOND = 20
 # A hold may check its lock when a fault begins, and when it ends.
 CHECKS_OF_A_HOLD = 2
+# While the server is silent, a hold may try another connection this often.
+SILENCE_S = 3
 # A worker may replace its connections when a fault begins and when it ends, and try more meanwhile. Go has about 50.
 OPENINGS_OF_A_WORKER = 100
 OPENINGS_A_SECOND = 4
@@ -100,6 +103,13 @@ def overlap_s(call: Call, start: float, end: float) -> float:
     return max(0, min(call.wait_end, end) - max(call.times["asks"], start))
 
 
+def repetitions(phase: Phase) -> int:
+    """An extension is repeated if its connection is silent, and after a redirection."""
+    if phase.fault in ("freeze", "go_silent"):
+        return math.ceil((phase.healed - phase.start) / SILENCE_S)
+    return int(phase.fault in ("fail_over", "move_slot"))
+
+
 def check_work(storm: Storm) -> Iterator[str]:
     commands = commands_by_name(storm)
     unsubscribed = {worker: late_subscription(storm, worker) for worker in storm.crowd.workers}
@@ -113,8 +123,6 @@ def check_work(storm: Storm) -> Iterator[str]:
         lives_s = sum(it.times["result"] - it.times["asks"] for it in calls)
         polling_s = sum(overlap_s(it, *unsubscribed[it.worker]) for it in calls)
         due_extensions = 1 + length_s // (KEPT_TTL_MS / 3000)
-        # An extension is repeated after a redirection, and if its connection is silent.
-        repetitions = int(phase.fault in ("fail_over", "move_slot", "freeze", "go_silent"))
         costs = {
             "seconds of recovery": (round(phase.end - phase.healed), RECOVERY_S - 1),
             "commands of calls": (
@@ -123,7 +131,7 @@ def check_work(storm: Storm) -> Iterator[str]:
             ),
             "extensions": (
                 sum(phase.start <= it.at < phase.end for it in commands["kept"]),
-                KEPT * (CHECKS_OF_A_HOLD + due_extensions + repetitions),
+                KEPT * (CHECKS_OF_A_HOLD + due_extensions + repetitions(phase)),
             ),
             "new connections": (
                 sum(phase.start <= it.opened_at < phase.end for it in storm.network.links),
