@@ -32,7 +32,7 @@ final class Downgrade {
 
     /** Whether the server has refused a token only because of a change. Waits for a change that is under way. */
     boolean hasReplaced(long refused) {
-        Loop.await(outcome, lease.remainingMs());
+        lease.awaitWhileHeld(outcome);
         return lease.token != refused;
     }
 

@@ -40,6 +40,23 @@ class RacesTest extends Scene {
     }
 
     @Test
+    void anEarlierExtensionThatMovesTheDeadlineDoesNotEndTheWaitForALaterEnd() throws Exception {
+        Hold hold = locks.acquire("k", DEFAULTS.withFixedLease(Duration.ofSeconds(10)));
+        sleepUntil(Loop.now() + 3000); // The next extension gains the clocks' margin of this time.
+        var later = new CompletableFuture<Task<Boolean>>();
+        hold.lease.request.router.loop.run(() -> {
+            long extensions = server.calls("lock.extend");
+            hold.lease.wake();
+            eventually("the lease is extended", () -> server.calls("lock.extend") > extensions);
+            server.call("ACL", "SETUSER", "default", "-lock.extend");
+            var task = new Task<>(() -> hold.extend(Duration.ofHours(1)));
+            eventually("the holder waits", () -> task.thread.getState() == Thread.State.TIMED_WAITING);
+            later.complete(task);
+        });
+        assertFalse(later.get().get());
+    }
+
+    @Test
     void aGrantThatHasArrivedGoesBeforeTheEndOfTheWait() throws Exception {
         Hold outer = locks.acquire("outer", LONG); // A nested request is sent in its first task.
         Loop loop = outer.lease.request.router.loop;
