@@ -14,6 +14,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
 
@@ -41,19 +42,25 @@ class RacesTest extends Scene {
 
     @Test
     void anEarlierExtensionThatMovesTheDeadlineDoesNotEndTheWaitForALaterEnd() throws Exception {
-        Hold hold = locks.acquire("k", DEFAULTS.withFixedLease(Duration.ofSeconds(10)));
-        sleepUntil(Loop.now() + 3000); // The next extension gains the clocks' margin of this time.
-        var later = new CompletableFuture<Task<Boolean>>();
-        hold.lease.request.router.loop.run(() -> {
-            long extensions = server.calls("lock.extend");
-            hold.lease.wake();
-            eventually("the lease is extended", () -> server.calls("lock.extend") > extensions);
-            server.call("ACL", "SETUSER", "default", "-lock.extend");
-            var task = new Task<>(() -> hold.extend(Duration.ofHours(1)));
-            eventually("the holder waits", () -> task.thread.getState() == Thread.State.TIMED_WAITING);
-            later.complete(task);
-        });
-        assertFalse(later.get().get());
+        // A further extension gains the clocks' margin of the time since the last one.
+        Hold hold = restingHold(Duration.ofSeconds(12));
+        assertFalse(extendBehindAnExtension(hold, "-lock.extend").get());
+    }
+
+    @Test
+    void aLaterEndReturnsAtTheFirstSuccessAfterAnEarlierExtensionHasFailed() throws Exception {
+        Hold hold = restingHold(Duration.ofMinutes(4));
+        server.call("ACL", "SETUSER", "default", "-lock.extend");
+        assertTrue(extendBehindAnExtension(hold, "+lock.extend").get());
+    }
+
+    @Test
+    void aReleaseEndsTheWaitOfAnotherThreadForALaterEnd() throws Exception {
+        Hold hold = locks.acquire("k", LONG.withFixedLease(Duration.ofMinutes(4)));
+        server.call("ACL", "SETUSER", "default", "-lock.extend");
+        Task<Boolean> task = startExtending(hold);
+        hold.close();
+        assertFalse(task.get());
     }
 
     @Test
@@ -121,6 +128,37 @@ class RacesTest extends Scene {
         var plan = new LeasePlan(hold.lease.request, 0);
         assertEquals(600_000, plan.stepAt(60_000).ms());
         assertEquals(320_000, plan.stepAt(400_000).ms());
+    }
+
+    /** Returns a fixed lease after 3 s without an extension. A new subscription would cause one. */
+    private Hold restingHold(Duration lease) throws InterruptedException {
+        Hold hold = locks.acquire("k", LONG.withFixedLease(lease));
+        eventually("it listens", () -> !server.redis().pubsubChannels().isEmpty());
+        sleepUntil(Loop.now() + 3000);
+        return hold;
+    }
+
+    /** Lets a thread move the end while an extension is under way, and changes the ACL for the next extension. */
+    private Task<Boolean> extendBehindAnExtension(Hold hold, String aclRule) throws Exception {
+        Supplier<Task<Boolean>> inLoop = () -> {
+            Task<Boolean> task = startExtending(hold);
+            server.redis().configResetstat();
+            hold.lease.wake();
+            // The statistics also list a command that the ACL has refused.
+            eventually(
+                    "the extension has arrived",
+                    () -> server.redis().info("commandstats").contains("lock.extend"));
+            server.call("ACL", "SETUSER", "default", aclRule);
+            return task;
+        };
+        return CompletableFuture.supplyAsync(inLoop, hold.lease.request.router.loop::run)
+                .get();
+    }
+
+    private static Task<Boolean> startExtending(Hold hold) {
+        var task = new Task<>(() -> hold.extend(Duration.ofHours(1)));
+        eventually("the holder waits", () -> task.thread.getState() == Thread.State.TIMED_WAITING);
+        return task;
     }
 
     private static void sleepUntil(double time) {
