@@ -280,21 +280,12 @@ fn waiters_leave_connections_for_the_holder() {
     let server = Server::with(&["maxclients 40"]);
     let mut client = server.client();
     client.acquired("k", "alice", 60_000);
-    let mut waiters = Vec::new();
-    let refusal = eventually("a client is refused", || {
-        let number = waiters.len();
-        let mut waiter =
-            Waiter::asks(&server, &format!("LOCK.ACQUIRE k w{number} 60000 BLOCK 60000"));
-        client.text("PING");
-        client.text("PING");
-        if waiter.is_silent() {
-            waiters.push(waiter);
-            return None;
-        }
-        Some(waiter.reply())
-    });
+    let request = |number| format!("LOCK.ACQUIRE k w{number} 60000 BLOCK 60000");
+    // Nine tenths of `maxclients` may wait.
+    let join = |number| Waiter::joins(&server, &mut client, &request(number));
+    let _waiters: Vec<Waiter> = (0..36).map(join).collect();
+    let refusal = Waiter::asks(&server, &request(36)).reply();
     assert!(refusal.starts_with("-QUEUEFULL"), "{refusal}");
-    assert!((30..40).contains(&waiters.len()), "{} clients wait", waiters.len());
     assert_eq!(server.client().release("k", "alice"), 1);
 }
 
