@@ -5,7 +5,7 @@ use super::{
     OFF, SETTINGS, Trio, assert_kept, confirmed, end_doubt, granted, reaches, shut_down, switch,
     with_lonely_master, with_missed_grant,
 };
-use crate::support::{Server, Stream, catch_up, eventually};
+use crate::support::{Server, Stream, catch_up, eventually, until};
 
 #[test]
 fn on_makes_a_server_new_and_off_and_on_makes_it_fit_every_id() {
@@ -108,9 +108,12 @@ fn a_replica_reads_an_all_clear_while_its_setting_is_off() {
     trio.signal(&[1], "CONT");
     catch_up(&mut master, &mut replica);
     switch(&mut replica, "no");
+    replica.say("CONFIG RESETSTAT");
     master.say("CLIENT UNPAUSE");
-    reaches(&mut master, "redislock_quarantine_cause", "none");
-    catch_up(&mut master, &mut replica);
+    // The all-clear can wait for the master's next cron. It arrives as LOCK._END.
+    until("the replica reads the all-clear", || {
+        replica.text("INFO commandstats").contains("cmdstat_lock._end")
+    });
     switch(&mut replica, "yes");
     let token = granted(&mut master, "k", "alice");
     assert_kept(&mut trio.fail_over(), "k", token);
