@@ -110,7 +110,7 @@ fn a_replica_reads_an_all_clear_while_its_setting_is_off() {
     switch(&mut replica, "no");
     replica.say("CONFIG RESETSTAT");
     master.say("CLIENT UNPAUSE");
-    // The all-clear can wait for the master's next cron. It arrives as LOCK._END.
+    // The master may not send the all-clear until its next cron. It arrives as LOCK._END.
     until("the replica reads the all-clear", || {
         replica.text("INFO commandstats").contains("cmdstat_lock._end")
     });
