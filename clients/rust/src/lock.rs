@@ -211,7 +211,9 @@ impl Lock {
         // A holder needs the time to try another connection before its lease expires.
         let patience = if lane == Lane::Holds { self.ttl / 8 } else { self.ttl };
         let patience = patience.clamp(Duration::from_millis(50), PATIENCE);
-        Route::new(&self.keys[0], lane, patience)
+        // An earlier extension must not overtake the one that shortens the lease.
+        let is_ordered = lane == Lane::Holds && !self.at_least.is_zero();
+        Route { is_ordered, ..Route::new(&self.keys[0], lane, patience) }
     }
 
     pub(crate) fn now(&self) -> BootTime {

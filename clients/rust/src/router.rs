@@ -229,7 +229,7 @@ impl Router {
         command: &Cmd,
         is_asking: bool,
     ) -> Result<RawReply, Error> {
-        let lazy = route.session.map_or_else(|| master.choose(route.lane), Arc::clone);
+        let lazy = route.session.map_or_else(|| master.choose_for(route), Arc::clone);
         let mut connection = master.connection(&lazy, route).await?;
         // A guarded command is never repeated, so PING first checks an idle connection.
         while route.lane == Lane::Guards && connection.is_idle() {

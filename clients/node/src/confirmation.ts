@@ -1,0 +1,32 @@
+import type { Connection } from './connection';
+import { hasCode, isRefusal } from './errors';
+import { NEVER, now } from './time';
+
+/** An operator can change the setting while the server runs, so an answer holds only for this long. */
+const VALID_MS = 60_000;
+/** The pause after a question without a reply. */
+const RETRY_MS = 3000;
+
+/** Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. */
+export class Confirmation {
+  isOn = false;
+  private dueAt = 0;
+
+  /** Call this only when commands meet on the connection. A single caller gains nothing from the answer. */
+  askIfDue(connection: Connection): void {
+    if (now() < this.dueAt) return;
+    const reply = connection.sendUncounted(['info', 'redislock']);
+    if (!reply) return;
+    this.dueAt = now() + VALID_MS;
+    reply.then(
+      (text) => {
+        this.isOn = /^redislock_one_holder:(?!off\b)/m.test(String(text));
+      },
+      (error: unknown) => {
+        // Each denial would be one more entry in the server's ACL log.
+        if (hasCode(error, 'NOPERM')) this.dueAt = NEVER;
+        else if (!isRefusal(error)) this.dueAt = now() + RETRY_MS;
+      },
+    );
+  }
+}

@@ -1,0 +1,58 @@
+//! Finds out whether a master confirms grants. A reply that it withholds then holds up all commands
+//! on its connection.
+
+use crate::clock::{AGES, BootTime};
+use crate::connection::{Connection, PATIENCE};
+use crate::mutex::lock;
+use redis::FromRedisValue;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// An operator can change the setting while the server runs, so an answer holds only for this long.
+const VALID: Duration = Duration::from_secs(60);
+/// The pause after a question without a reply.
+const RETRY: Duration = Duration::from_secs(3);
+
+pub(crate) struct Confirmation {
+    is_on: AtomicBool,
+    due: Mutex<BootTime>,
+}
+
+impl Confirmation {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self { is_on: false.into(), due: Mutex::new(BootTime::now()) })
+    }
+
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    /// Call this only when commands meet on the connection. A single caller gains nothing from the
+    /// answer.
+    pub fn ask_if_due(self: &Arc<Self>, connection: Arc<Connection>) {
+        let mut due = lock(&self.due);
+        if due.is_over() {
+            *due = BootTime::now() + VALID;
+            tokio::spawn(Arc::clone(self).ask(connection));
+        }
+    }
+
+    async fn ask(self: Arc<Self>, connection: Arc<Connection>) {
+        let pause = match connection.call(redis::cmd("INFO").arg("redislock"), PATIENCE).await {
+            Ok(reply) => {
+                let info = String::from_redis_value(reply).unwrap_or_default();
+                let verdict = info.lines().find_map(|it| it.strip_prefix("redislock_one_holder:"));
+                self.is_on.store(verdict.is_some_and(|it| it != "off"), Ordering::Relaxed);
+                VALID
+            }
+            Err(error) => match error.code() {
+                // Each denial would be one more entry in the server's ACL log.
+                Some("NOPERM") => AGES,
+                Some(_) => VALID,
+                None => RETRY,
+            },
+        };
+        *lock(&self.due) = BootTime::now() + pause;
+    }
+}
