@@ -1,14 +1,8 @@
 //! The processes of one worker that take turns with one lock.
 
+use crate::worker::{Task, Worker};
 use redis_lock_bench::{Connection, Result, median};
-use redis_lock_testkit::Process;
-use std::io::{BufRead, BufReader, PipeWriter, Write};
-use std::process::{Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
-
-/// How long a worker may need to start, or to serve the callers that wait at the end of a round.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The callers of a lock.
 #[derive(Clone, Copy)]
@@ -27,7 +21,7 @@ pub struct Round {
     pub work_ms: f64,
     pub longest_wait_ms: f64,
     pub commands_per_turn: f64,
-    pub cpu_ticks_per_turn: f64,
+    pub cpu_seconds_per_turn: f64,
 }
 
 /// Times in seconds.
@@ -35,12 +29,6 @@ struct Turn {
     asked: f64,
     began: f64,
     ended: f64,
-}
-
-struct Worker {
-    process: Process,
-    input: PipeWriter,
-    lines: Receiver<String>,
 }
 
 /// Dropping this value ends the processes.
@@ -54,27 +42,16 @@ impl Team {
     /// `worker` and `side` are the first arguments of the script benches/packages/worker.
     pub fn start(worker: &str, side: &str, load: Load) -> Result<Self> {
         let name = format!("{worker}:{side}:{}x{}", load.processes, load.callers_each);
-        let mut workers = Vec::new();
-        for _ in 0..load.processes {
-            let (orders, input) = std::io::pipe()?;
-            let mut program = Command::new("benches/packages/worker");
-            program.args([worker, side, &load.port.to_string(), &name]);
-            program.args([load.callers_each.to_string(), load.work.as_secs_f64().to_string()]);
-            let mut process = Process::start(program.stdin(orders).stdout(Stdio::piped()));
-            let output = BufReader::new(process.take_output());
-            let (sender, lines) = channel();
-            std::thread::spawn(move || {
-                output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-            });
-            workers.push(Worker { process, input, lines });
-        }
+        let Load { port, processes, callers_each: callers, work } = load;
+        let task = Task { worker, side, port, key: &name, callers, work };
+        let workers = (0..processes).map(|_| Worker::start(&task)).collect::<Result<_>>()?;
         Ok(Self { name, workers })
     }
 
     /// Runs one round. Fails if two callers have held the lock at the same time.
     pub fn run(&mut self, server: &mut Connection, time: Duration) -> Result<Round> {
         let commands_before = commands(server)?;
-        let ticks_before = self.cpu_ticks()?;
+        let cpu_before = self.cpu_seconds()?;
         let turns = self.take_turns(time)?;
         let gaps = gaps(&turns)?;
         let start = turns.iter().map(|turn| turn.asked).fold(f64::INFINITY, f64::min);
@@ -88,7 +65,7 @@ impl Team {
             work_ms: median(turns.iter().map(|turn| turn.ended - turn.began)) * 1e3,
             longest_wait_ms: longest_wait * 1e3,
             commands_per_turn: (commands(server)? - commands_before) / count,
-            cpu_ticks_per_turn: (self.cpu_ticks()? - ticks_before) / count,
+            cpu_seconds_per_turn: (self.cpu_seconds()? - cpu_before) / count,
         })
     }
 
@@ -99,31 +76,19 @@ impl Team {
 
     /// Returns the turns in their order.
     fn take_turns(&mut self, time: Duration) -> Result<Vec<Turn>> {
-        let order = format!("{}\n", time.as_secs_f64());
         for worker in &mut self.workers {
-            worker.input.write_all(order.as_bytes())?;
+            worker.order(time.as_secs_f64())?;
         }
         let mut turns = Vec::new();
         for worker in &self.workers {
-            let line = worker.lines.recv_timeout(time + PATIENCE);
-            turns.extend(parse(&line.map_err(|_| "a worker has ended, or gives no reply")?)?);
+            turns.extend(parse(&worker.reply(time)?)?);
         }
         turns.sort_by(|one, other| one.began.total_cmp(&other.began));
         Ok(turns)
     }
 
-    /// Returns the CPU time of all threads of the workers.
-    fn cpu_ticks(&self) -> Result<f64> {
-        let mut ticks = 0.0;
-        for worker in &self.workers {
-            let status = std::fs::read_to_string(format!("/proc/{}/stat", worker.process.id()))?;
-            let (_name, fields) = status.rsplit_once(") ").ok_or("the process has no name")?;
-            // These fields are utime and stime.
-            for field in fields.split(' ').skip(11).take(2) {
-                ticks += field.parse::<f64>()?;
-            }
-        }
-        Ok(ticks)
+    fn cpu_seconds(&self) -> Result<f64> {
+        self.workers.iter().map(Worker::cpu_seconds).sum()
     }
 }
 

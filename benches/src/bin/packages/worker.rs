@@ -1,0 +1,70 @@
+//! One process of the script benches/packages/worker.
+
+use redis_lock_bench::Result;
+use redis_lock_testkit::Process;
+use std::io::{BufRead, BufReader, PipeWriter, Write};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+/// How long a worker may need to start, or to serve the callers that wait at the end of a round.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The unit of the times in /proc.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// The arguments of the script.
+pub struct Task<'a> {
+    pub worker: &'a str,
+    pub side: &'a str,
+    pub port: u16,
+    pub key: &'a str,
+    pub callers: u32,
+    pub work: Duration,
+}
+
+/// Dropping this value ends the process.
+pub struct Worker {
+    process: Process,
+    input: PipeWriter,
+    lines: Receiver<String>,
+}
+
+impl Worker {
+    pub fn start(task: &Task) -> Result<Self> {
+        let (orders, input) = std::io::pipe()?;
+        let mut program = Command::new("benches/packages/worker");
+        program.args([task.worker, task.side, &task.port.to_string(), task.key]);
+        program.args([task.callers.to_string(), task.work.as_secs_f64().to_string()]);
+        let mut process = Process::start(program.stdin(orders).stdout(Stdio::piped()));
+        let output = BufReader::new(process.take_output());
+        let (sender, lines) = channel();
+        std::thread::spawn(move || {
+            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        });
+        Ok(Self { process, input, lines })
+    }
+
+    /// Sends one line of input.
+    pub fn order(&mut self, number: f64) -> Result<()> {
+        Ok(self.input.write_all(format!("{number}\n").as_bytes())?)
+    }
+
+    /// Waits for the reply to an order that takes this time. A failed call ends the worker.
+    pub fn reply(&self, time: Duration) -> Result<String> {
+        let line = self.lines.recv_timeout(time + PATIENCE);
+        Ok(line.map_err(|_| "a worker has ended, or gives no reply")?)
+    }
+
+    /// Returns the CPU time of all threads.
+    pub fn cpu_seconds(&self) -> Result<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
+        let (_name, fields) = status.rsplit_once(") ").ok_or("the process has no name")?;
+        let mut ticks = 0.0;
+        // These fields are utime and stime.
+        for field in fields.split(' ').skip(11).take(2) {
+            ticks += field.parse::<f64>()?;
+        }
+        Ok(ticks / TICKS_PER_SECOND)
+    }
+}
