@@ -1,47 +1,19 @@
-//! The worker for Rust: see benches/packages/worker. The peer is the crate rslock, which tries after
-//! a random pause of up to 200 ms.
+//! Callers that take turns with one lock.
 
-#![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
-
-use clap::{Parser, ValueEnum};
+use crate::{Arguments, Clients, Side, TTL};
 use redis_lock_bench::{Connection, Result};
 use redis_lock_client::Client;
 use rslock::LockManager;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
+use tokio::runtime::Runtime;
 use tokio::task::{JoinSet, spawn_blocking};
-
-const TTL: Duration = Duration::from_secs(30);
-
-/// Runs callers that take turns with one lock.
-#[derive(Clone, Parser)]
-struct Arguments {
-    side: Side,
-    port: u16,
-    key: String,
-    callers: u32,
-    /// The seconds for which a caller holds the lock
-    work: f64,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Side {
-    Ours,
-    Peer,
-    /// LOCK.ACQUIRE with BLOCK, on a connection and a thread for each caller
-    Block,
-}
 
 /// The times at which a caller asked, began and ended.
 type Turn = [f64; 3];
 
-fn main() -> Result<()> {
-    let arguments = Arguments::parse();
-    let runtime = tokio::runtime::Runtime::new()?;
-    let _context = runtime.enter();
-    let address = format!("redis://127.0.0.1:{}/", arguments.port);
-    let ours = Client::open(address.as_str())?;
-    let peer = LockManager::new(vec![address]);
+pub fn serve(runtime: &Runtime, clients: &Clients, arguments: &Arguments) -> Result<()> {
+    let Clients { ours, peer } = clients;
     for line in std::io::stdin().lines() {
         let end = now() + line?.parse::<f64>()?;
         let mut callers = JoinSet::new();

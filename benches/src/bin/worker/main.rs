@@ -1,0 +1,66 @@
+//! The worker for Rust: see benches/packages/worker. The peer is the crate rslock, which tries after
+//! a random pause of up to 200 ms.
+
+#![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
+
+mod crowd;
+mod held;
+mod turns;
+
+use clap::{Parser, ValueEnum};
+use redis_lock_bench::Result;
+use redis_lock_client::Client;
+use rslock::LockManager;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+const TTL: Duration = Duration::from_secs(30);
+
+/// Runs callers that take locks.
+#[derive(Clone, Parser)]
+struct Arguments {
+    side: Side,
+    port: u16,
+    key: String,
+    callers: u32,
+    /// The seconds for which a caller holds the lock
+    work: f64,
+    #[arg(default_value = "turns")]
+    workload: Workload,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Side {
+    Ours,
+    Peer,
+    /// LOCK.ACQUIRE with BLOCK, on a connection and a thread for each caller
+    Block,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Workload {
+    Turns,
+    Crowd,
+    Held,
+}
+
+/// Each client connects at its first lock.
+struct Clients {
+    ours: Client,
+    peer: LockManager,
+}
+
+fn main() -> Result<()> {
+    let arguments = Arguments::parse();
+    let runtime = Runtime::new()?;
+    let _context = runtime.enter();
+    let address = format!("redis://127.0.0.1:{}/", arguments.port);
+    let clients =
+        Clients { ours: Client::open(address.as_str())?, peer: LockManager::new(vec![address]) };
+    match (arguments.workload, arguments.side) {
+        (Workload::Turns, _) => turns::serve(&runtime, &clients, &arguments),
+        (Workload::Crowd, _) => crowd::serve(&runtime, &clients, &arguments),
+        (Workload::Held, Side::Ours) => held::serve(&runtime, &clients.ours, &arguments.key),
+        (Workload::Held, _) => Err("only the package keeps locks".into()),
+    }
+}
