@@ -1,15 +1,20 @@
-//! Compares each package with the lock that it replaces, on loopback and on a network.
+//! Compares each package with the lock that it replaces, and measures it in a busy service.
 
 #![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
 
 mod comparison;
+mod confirmed;
+mod crowd;
+mod held;
 mod link;
 mod package;
+mod service;
+mod site;
 mod team;
 mod turns;
 mod worker;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use package::PACKAGES;
 use redis_lock_bench::Result;
 
@@ -19,17 +24,48 @@ struct Arguments {
     /// The module
     #[arg(long, default_value = "target/release/libredis_lock.so")]
     module: String,
+    /// The tables to print
+    #[arg(long, value_delimiter = ',', default_value = "turns,crowd,confirmed,held")]
+    tables: Vec<Topic>,
     /// Measure only the languages whose name contains this text, such as go
     #[arg(long, default_value = "")]
     only: String,
-    /// The number of rounds. The results are medians.
+    /// turns, crowd: the number of rounds. The results are medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// The length of each measurement in a round, in milliseconds
+    /// turns: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 800, value_parser = clap::value_parser!(u64).range(1..))]
     milliseconds: u64,
+    /// crowd: the length of each measurement in a round, in milliseconds
+    #[arg(long, default_value_t = 1_200, value_parser = clap::value_parser!(u64).range(1..))]
+    crowd_milliseconds: u64,
+    /// confirmed: the number of rounds with 200 callers. The results are medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    confirmed_rounds: u32,
+    /// confirmed: the length of a round, in milliseconds. A backlog of releases grows with it.
+    #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1..))]
+    confirmed_milliseconds: u64,
+    /// held: the numbers of locks
+    #[arg(long, value_delimiter = ',', default_value = "1000,10000")]
+    #[arg(value_parser = clap::value_parser!(u32).range(2..))]
+    locks: Vec<u32>,
+    /// held: the length of a measurement, in extension periods of 10 seconds
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
+    periods: u32,
     /// The server
     server: String,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Topic {
+    /// One busy lock and one free lock, beside the peers
+    Turns,
+    /// 200 callers whose locks have different keys, beside the peers
+    Crowd,
+    /// Such callers with confirmed grants
+    Confirmed,
+    /// The CPU time and the memory of many held locks
+    Held,
 }
 
 fn main() -> Result<()> {
@@ -39,5 +75,16 @@ fn main() -> Result<()> {
     if packages.is_empty() {
         return Err(format!("no language matches '{}'", arguments.only).into());
     }
-    turns::print(&arguments, &packages)
+    for (number, topic) in arguments.tables.iter().enumerate() {
+        if number > 0 {
+            println!();
+        }
+        match topic {
+            Topic::Turns => turns::print(&arguments, &packages)?,
+            Topic::Crowd => crowd::print(&arguments, &packages)?,
+            Topic::Confirmed => confirmed::print(&arguments, &packages)?,
+            Topic::Held => held::print(&arguments, &packages)?,
+        }
+    }
+    Ok(())
 }

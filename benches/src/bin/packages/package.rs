@@ -5,8 +5,10 @@ pub struct Package {
     pub peer: &'static str,
     pub language: &'static str,
     pub worker: &'static str,
-    /// The length of the warm-up, in rounds.
+    /// The length of the warm-up for turns, in rounds.
     pub warm_up: f64,
+    /// A crowd leaves a compiler little CPU time, and redis-py opens its connections slowly.
+    pub crowd_warm_up_seconds: u32,
 }
 
 pub const PACKAGES: [Package; 6] = [
@@ -16,6 +18,7 @@ pub const PACKAGES: [Package; 6] = [
         language: "python",
         worker: "python",
         warm_up: 0.3,
+        crowd_warm_up_seconds: 2,
     },
     Package {
         name: "asyncio",
@@ -23,6 +26,7 @@ pub const PACKAGES: [Package; 6] = [
         language: "python",
         worker: "asyncio",
         warm_up: 0.3,
+        crowd_warm_up_seconds: 2,
     },
     Package {
         name: "TypeScript",
@@ -30,6 +34,7 @@ pub const PACKAGES: [Package; 6] = [
         language: "node",
         worker: "node",
         warm_up: 2.0,
+        crowd_warm_up_seconds: 4,
     },
     Package {
         name: "Java",
@@ -37,7 +42,22 @@ pub const PACKAGES: [Package; 6] = [
         language: "java",
         worker: "java",
         warm_up: 8.0,
+        crowd_warm_up_seconds: 20,
     },
-    Package { name: "Go", peer: "bsm/redislock 0.10", language: "go", worker: "go", warm_up: 0.3 },
-    Package { name: "Rust", peer: "rslock 0.10", language: "rust", worker: "rust", warm_up: 0.3 },
+    Package {
+        name: "Go",
+        peer: "bsm/redislock 0.10",
+        language: "go",
+        worker: "go",
+        warm_up: 0.3,
+        crowd_warm_up_seconds: 1,
+    },
+    Package {
+        name: "Rust",
+        peer: "rslock 0.10",
+        language: "rust",
+        worker: "rust",
+        warm_up: 0.3,
+        crowd_warm_up_seconds: 1,
+    },
 ];

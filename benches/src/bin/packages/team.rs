@@ -43,7 +43,7 @@ impl Team {
     pub fn start(worker: &str, side: &str, load: Load) -> Result<Self> {
         let name = format!("{worker}:{side}:{}x{}", load.processes, load.callers_each);
         let Load { port, processes, callers_each: callers, work } = load;
-        let task = Task { worker, side, port, key: &name, callers, work };
+        let task = Task { worker, side, port, key: &name, callers, work, workload: "turns" };
         let workers = (0..processes).map(|_| Worker::start(&task)).collect::<Result<_>>()?;
         Ok(Self { name, workers })
     }

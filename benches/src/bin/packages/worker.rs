@@ -21,6 +21,7 @@ pub struct Task<'a> {
     pub key: &'a str,
     pub callers: u32,
     pub work: Duration,
+    pub workload: &'a str,
 }
 
 /// Dropping this value ends the process.
@@ -36,6 +37,7 @@ impl Worker {
         let mut program = Command::new("benches/packages/worker");
         program.args([task.worker, task.side, &task.port.to_string(), task.key]);
         program.args([task.callers.to_string(), task.work.as_secs_f64().to_string()]);
+        program.arg(task.workload);
         let mut process = Process::start(program.stdin(orders).stdout(Stdio::piped()));
         let output = BufReader::new(process.take_output());
         let (sender, lines) = channel();
@@ -54,6 +56,20 @@ impl Worker {
     pub fn reply(&self, time: Duration) -> Result<String> {
         let line = self.lines.recv_timeout(time + PATIENCE);
         Ok(line.map_err(|_| "a worker has ended, or gives no reply")?)
+    }
+
+    /// Sends an order that takes this time, and returns the number of locks in the reply.
+    pub fn count(&mut self, order: f64, time: Duration) -> Result<u32> {
+        self.order(order)?;
+        let line = self.reply(time)?;
+        Ok(line.parse().map_err(|_| format!("a worker has printed {line:.200}"))?)
+    }
+
+    /// Returns the size of the resident set.
+    pub fn resident_bytes(&self) -> Result<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
+        let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+        Ok(size.ok_or("the worker has ended")?.trim().parse::<f64>()? * 1024.0)
     }
 
     /// Returns the CPU time of all threads.
