@@ -42,7 +42,7 @@ pub const PACKAGES: [Package; 6] = [
         language: "java",
         worker: "java",
         warm_up: 8.0,
-        crowd_warm_up_seconds: 20,
+        crowd_warm_up_seconds: 25,
     },
     Package {
         name: "Go",
