@@ -43,13 +43,15 @@ pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
 
 /// The callers mostly wait for the replicas. So a short warm-up and one round are enough.
 fn locks_per_trip(arguments: &Arguments, package: &Package, site: &Site) -> Result<f64> {
-    let trip = 2 * FAR;
-    site.link.set_delay(FAR);
+    // The first calls of a process share a connection. With far replicas, a release would be late
+    // there, which is an error in Rust.
+    site.link.set_delay(NEAR);
     let mut service = start(package, FEW_CALLERS, site)?;
-    service.run(trip)?;
+    service.warm_up(1)?;
+    site.link.set_delay(FAR);
     let round = service.run(Duration::from_millis(arguments.confirmed_milliseconds))?;
     site.check()?;
-    Ok(round.locks_per_second * trip.as_secs_f64())
+    Ok(round.locks_per_second * 2.0 * FAR.as_secs_f64())
 }
 
 fn start(package: &Package, callers: u32, site: &Site) -> Result<Service> {
