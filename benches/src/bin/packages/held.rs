@@ -3,16 +3,16 @@
 use crate::Arguments;
 use crate::package::Package;
 use crate::worker::{Task, Worker};
-use redis_lock_bench::{Connect, Connection, Result, config};
+use redis_lock_bench::{Connect, Connection, Result, config, wait};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// A package extends each lock once in this time, which is a third of the workers' ttl.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// The pause before the measurement. The extensions come in bursts, as the locks were taken. The
-/// pause keeps the end of the measurement out of a burst.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The extensions come in bursts, as the locks were taken. The measurement begins this long after
+/// the first burst, so that it also ends between two bursts.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// The share of the due extensions that must arrive. A measurement can be shorter than the ttl, so
 /// a lock without extensions is not yet lost.
@@ -61,6 +61,10 @@ fn measure(arguments: &Arguments, package: &Package, count: u32) -> Result<Cost>
     hold(&mut worker, &mut connection, 1)?;
     let bytes_before = worker.resident_bytes()?;
     hold(&mut worker, &mut connection, count)?;
+    // The first period is a warm-up. A slow package spreads its extensions out in that period.
+    wait("each lock is extended", || {
+        extensions(&mut connection).is_ok_and(|extended| extended >= f64::from(count))
+    })?;
     sleep(PAUSE);
 
     let extensions_before = extensions(&mut connection)?;

@@ -50,7 +50,7 @@ struct Arguments {
     #[arg(value_parser = clap::value_parser!(u32).range(2..))]
     locks: Vec<u32>,
     /// held: the length of a measurement, in extension periods of 10 seconds
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     periods: u32,
     /// The server
     server: String,
