@@ -20,9 +20,9 @@ const MIN_EXTENSIONS: f64 = 0.9;
 
 struct Cost {
     cpu_percent: f64,
-    /// The growth of the resident set. It includes garbage that is not yet collected. The JVM sizes
-    /// its heap by the machine's memory, and its compiler needs memory too. So its figure is what
-    /// the process takes from the system, and can be far more than the objects of a lock.
+    /// The growth of the resident set's peak, which includes garbage. The JVM sizes its heap by the
+    /// machine's memory, and its compiler needs memory too. So its figure is what the process takes
+    /// from the system, and can be far more than the objects of a lock.
     kb_per_lock: f64,
 }
 
@@ -59,7 +59,7 @@ fn measure(arguments: &Arguments, package: &Package, count: u32) -> Result<Cost>
     })?;
     // The first lock loads code and opens connections, which is no cost of each lock.
     hold(&mut worker, &mut connection, 1)?;
-    let bytes_before = worker.resident_bytes()?;
+    let bytes_before = worker.peak_bytes()?;
     hold(&mut worker, &mut connection, count)?;
     // The first period is a warm-up. A slow package spreads its extensions out in that period.
     wait("each lock is extended", || {
@@ -73,7 +73,7 @@ fn measure(arguments: &Arguments, package: &Package, count: u32) -> Result<Cost>
     sleep(PERIOD * arguments.periods);
     let cpu_share = (worker.cpu_seconds()? - cpu_before) / start.elapsed().as_secs_f64();
     let extended = extensions(&mut connection)? - extensions_before;
-    let bytes = worker.resident_bytes()? - bytes_before;
+    let bytes = worker.peak_bytes()? - bytes_before;
 
     hold(&mut worker, &mut connection, count)?;
     let due = f64::from(count) * f64::from(arguments.periods);

@@ -65,10 +65,10 @@ impl Worker {
         Ok(line.parse().map_err(|_| format!("a worker has printed {line:.200}"))?)
     }
 
-    /// Returns the size of the resident set.
-    pub fn resident_bytes(&self) -> Result<f64> {
+    /// Returns the largest size that the resident set has had.
+    pub fn peak_bytes(&self) -> Result<f64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
-        let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+        let size = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
         Ok(size.ok_or("the worker has ended")?.trim().parse::<f64>()? * 1024.0)
     }
 
