@@ -6,11 +6,12 @@ type Caller = () => void;
 
 /** The callers of one list of keys. */
 class Crowd {
-  readonly asking = new Set<Caller>();
-  readonly waiting = new Set<Caller>();
+  asking = 0;
+  /** Most locks never have such callers, so the first one makes the set. */
+  waiting?: Set<Caller>;
   /** They ask beside the others, because short waits would run out soon after the local queue. */
-  readonly newcomers = new Set<Caller>();
-  /** Whether the latest caller to leave `asking` has given up. */
+  newcomers = 0;
+  /** Whether the latest caller to stop asking has given up. */
   hasGivenUp = false;
 }
 
@@ -24,26 +25,34 @@ export class LocalQueue {
     const width = Math.max(POSITIONS, limit);
     const name = `${width} ${JSON.stringify(keys)}`;
     const crowd = this.crowds.get(name) ?? new Crowd();
-    if (crowd.hasGivenUp && crowd.asking.size === width && crowd.newcomers.size < width) {
-      crowd.newcomers.add(admit);
+    if (crowd.asking < width) {
+      this.crowds.set(name, crowd);
+      crowd.asking++;
       admit();
-      return () => crowd.newcomers.delete(admit);
+    } else if (crowd.hasGivenUp && crowd.newcomers < width) {
+      crowd.newcomers++;
+      admit();
+      return () => crowd.newcomers--;
+    } else {
+      crowd.waiting ??= new Set();
+      crowd.waiting.add(admit);
     }
-    const admitNext = () => {
-      const [next] = crowd.waiting;
-      if (!next || crowd.asking.size === width) return;
-      crowd.waiting.delete(next);
-      crowd.asking.add(next);
-      next();
-    };
-    this.crowds.set(name, crowd);
-    crowd.waiting.add(admit);
-    admitNext();
     return (isGranted) => {
-      crowd.waiting.delete(admit);
-      if (crowd.asking.delete(admit)) crowd.hasGivenUp = !isGranted;
-      admitNext();
-      if (crowd.asking.size === 0) this.crowds.delete(name);
+      const wasWaiting = crowd.waiting?.delete(admit);
+      if (!wasWaiting) this.stopAsking(name, crowd, isGranted);
     };
+  }
+
+  /** Passes the position of a caller to the next one. */
+  private stopAsking(name: string, crowd: Crowd, isGranted: boolean): void {
+    crowd.hasGivenUp = !isGranted;
+    const next = crowd.waiting?.values().next().value;
+    if (next) {
+      crowd.waiting?.delete(next);
+      next();
+      return;
+    }
+    crowd.asking--;
+    if (crowd.asking === 0) this.crowds.delete(name);
   }
 }
