@@ -121,10 +121,13 @@ class Connector:
         connection.socket_timeout = None
         return connection
 
-    async def send_async(self, connection: Any, words: Sequence[object]) -> None:
+    async def send_async(self, connection: Any, *commands: Sequence[object]) -> None:
         """With uvloop or Python 3.12, a write after a reset raises a built-in error, which some libraries pass on."""
         try:
-            await connection.send_command(*words)
+            if len(commands) == 1:
+                await connection.send_command(*commands[0])
+            else:
+                await connection.send_packed_command(connection.pack_commands(commands))
         except Exception as error:
             if type(error) in (RuntimeError, TypeError, AttributeError):  # A signal handler can raise a subclass.
                 raise self.library.ConnectionError(f"cannot write to the connection: {error}") from error

@@ -1,0 +1,108 @@
+"""The order in which the tasks of one event loop use its connections."""
+
+import asyncio
+import math
+from collections import deque
+from typing import Any
+
+from ._connection import Call
+from ._pace import Pace
+
+TURNS = 8  # at a time
+TURN = object()  # the outcome of a call that must send itself
+
+
+class NoConnection(Exception):
+    """The loop has no connection for a call, so a thread must send it."""
+
+
+class Waiter:
+    """A call that has found no free turn."""
+
+    def __init__(self, call: Call) -> None:
+        self.call = call
+        self.has_turn = False
+        self._loop = asyncio.get_running_loop()
+        self.outcome: asyncio.Future[Any] = self._loop.create_future()  # It is done early if the caller has left.
+        self._timer: asyncio.TimerHandle | None = None
+        # A release that is sent in its last moment would be repeated, so the threads get it before.
+        self._check_after(call.time_left() / (2 if call.urgent else 1))
+
+    def succeed(self, reply: object) -> None:
+        if not self.outcome.done():
+            self.outcome.set_result(reply)
+
+    def fail(self, error: Exception) -> None:
+        if not self.outcome.done():
+            self.outcome.set_exception(error)
+
+    def stop_timer(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+
+    def _check_after(self, seconds: float) -> None:
+        if seconds < math.inf:
+            self._timer = self._loop.call_later(seconds, self._check)
+
+    def _check(self) -> None:
+        left = self.call.time_left()
+        if not self.call.sent_at:
+            self.fail(NoConnection())
+        elif left > 0:
+            self._check_after(left)
+        else:
+            self.fail(asyncio.TimeoutError())
+
+
+class Turns:
+    """Each turn allows one command, or one batch of waiting calls."""
+
+    def __init__(self) -> None:
+        self.pace = Pace()
+        self._free = TURNS
+        self._waiters: deque[Waiter] = deque()  # empty while a turn is free
+
+    def take_free(self) -> bool:
+        if not self._free:
+            return False
+        self._free -= 1
+        return True
+
+    async def wait(self, call: Call) -> Any:
+        """Returns TURN, or the reply that a batch has got for the call."""
+        waiter = Waiter(call)
+        self._waiters.append(waiter)
+        try:
+            return await waiter.outcome
+        except asyncio.CancelledError:
+            if waiter.has_turn:
+                self.pass_on()
+            raise
+        finally:
+            waiter.stop_timer()
+
+    def pass_on(self) -> None:
+        """Ends a turn. The first call that still waits gets it."""
+        while self._waiters:
+            waiter = self._waiters.popleft()
+            if not waiter.outcome.done():
+                waiter.has_turn = True
+                waiter.succeed(TURN)
+                return
+        self._free += 1
+
+    def has_batch(self) -> bool:
+        return self._batch_size() > 1 and self._waiters[0].call.repeatable
+
+    def take_batch(self) -> list[Waiter]:
+        """Returns the first calls that still wait. A guarded command travels alone, because nobody repeats it."""
+        size = self._batch_size()
+        batch: list[Waiter] = []
+        while len(batch) < size and self._waiters and self._waiters[0].call.repeatable:
+            waiter = self._waiters.popleft()
+            if not waiter.outcome.done():
+                batch.append(waiter)
+        return batch
+
+    def _batch_size(self) -> int:
+        return self.pace.batch_size(len(self._waiters), TURNS)
