@@ -27,22 +27,19 @@ let listening: Listening = 'nothing';
 /** Whether a step of `beginRemoval` is scheduled. There is at most one. */
 let isRemovalScheduled = false;
 const requests = new Set<ExitRequest>();
-/** The requests that do not have `handleSignals: false`. */
-const requestsWithSignals = new Set<ExitRequest>();
+/** Those of `requests` that have `handleSignals: false`. */
+const requestsWithoutSignals = new Set<ExitRequest>();
 
 /** Ends the request at the end of the process, unless `forgetAtExit` is called first. */
 export function endAtExit(request: ExitRequest): void {
   requests.add(request);
-  if (request.settings.handleSignals !== false) {
-    requestsWithSignals.add(request);
-    listenFor('exitAndSignals');
-  } else if (listening === 'nothing') {
-    listenFor('exit');
-  }
+  if (request.settings.handleSignals !== false) return listenFor('exitAndSignals');
+  requestsWithoutSignals.add(request);
+  if (listening === 'nothing') listenFor('exit');
 }
 
 export function forgetAtExit(request: ExitRequest): void {
-  requestsWithSignals.delete(request);
+  requestsWithoutSignals.delete(request);
   const wasKnown = requests.delete(request);
   if (wasKnown && !isRemovalScheduled && hasSpareListeners()) beginRemoval();
 }
@@ -50,11 +47,12 @@ export function forgetAtExit(request: ExitRequest): void {
 function endAll(): void {
   endInThread([...requests]);
   requests.clear();
+  requestsWithoutSignals.clear();
 }
 
 function hasSpareListeners(): boolean {
   if (requests.size === 0) return true;
-  return listening === 'exitAndSignals' && requestsWithSignals.size === 0;
+  return listening === 'exitAndSignals' && requestsWithoutSignals.size === requests.size;
 }
 
 /**
