@@ -183,6 +183,39 @@ async def test_the_late_replies_of_a_batch_reach_no_other_call(library: Any, set
     await crowd.expect_no_locks()
 
 
+@pytest.mark.usefixtures("patient")
+async def test_each_call_of_a_broken_batch_gets_the_cause(library: Any, setup: Single) -> None:
+    crowd = Crowd(library, setup)
+    await crowd.run(turns=1)  # A connection that has never worked would get a second try.
+    crowd.at_next_requests(lambda: crowd.proxy.lose_replies(rb"(?s)ACQUIRE.*ACQUIRE", 1))
+    errors: list[BaseException] = []
+
+    async def turn(key: str) -> None:
+        try:
+            await (await crowd.locks.acquire(f"{key}:again", wait=0)).release()
+        except (redis.RedisError, redislock.LockError) as error:
+            errors.append(error)
+
+    await crowd.run(turn, turns=1)
+    assert sum(isinstance(error, redis.ConnectionError) for error in errors) > 1
+    await crowd.expect_no_locks()
+
+
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("option", ["ttl", "at_most"])
+async def test_short_leases_travel_alone(library: Any, setup: Single, option: str) -> None:
+    crowd = Crowd(library, setup)
+    options: dict[str, Any] = {option: 0.9 * _pace.SHORTEST_LEASE}
+
+    async def turn(key: str) -> None:
+        with suppress(redislock.LockLost):  # The machine can be busy.
+            await (await crowd.locks.acquire(key, **options)).release()
+
+    await crowd.run(turn, turns=1)
+    assert not crowd.batches
+    await crowd.expect_no_locks()
+
+
 async def test_slow_replies_get_no_batches(library: Any, setup: Single) -> None:
     """With confirmed grants, the last lease of a batch would begin long before its reply."""
     crowd = Crowd(library, setup)

@@ -17,6 +17,7 @@ from functools import cache
 from typing import Any, NamedTuple, Protocol
 
 from ._clock import now
+from ._errors import code
 from ._native import start_thread
 
 # Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs async_timeout.
@@ -137,6 +138,10 @@ class Connector:
         """Returns the error for a missing reply. It has the library's class, which the program already catches."""
         error: Exception = self.library.TimeoutError("the server has not answered")
         return error
+
+    def of_later_calls(self, error: Exception) -> Exception:
+        """Returns the error for the calls of a batch behind the failed one. A refusal would deny that they have run."""
+        return self.silence() if code(error) else error
 
     def _make(self, address: Address, settings: dict[str, Any]) -> Any:
         if address:

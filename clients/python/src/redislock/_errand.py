@@ -21,14 +21,14 @@ class Errand:
         make: Callable[[], Call | None],
         conclude: Callable[[Call], None],
         *,
+        travels_alone: bool,
         purpose: Purpose = "request",
-        repeatable: bool = True,
     ) -> None:
         self._router = router
         self._make = make
         self._conclude = conclude
         self._purpose = purpose
-        self._travels_alone = purpose != "request" or not repeatable
+        self._travels_alone = travels_alone
 
     def submit(self, pool: ThreadPool, *, urgent: bool = True) -> None:
         self._pool = pool

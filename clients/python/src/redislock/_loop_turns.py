@@ -92,13 +92,13 @@ class Turns:
         self._free += 1
 
     def has_batch(self) -> bool:
-        return self._batch_size() > 1 and self._waiters[0].call.repeatable
+        return self._batch_size() > 1 and not self._waiters[0].call.travels_alone
 
     def take_batch(self) -> list[Waiter]:
-        """Returns the first calls that still wait. A guarded command travels alone, because nobody repeats it."""
+        """Returns the first calls that still wait, up to one that travels alone."""
         size = self._batch_size()
         batch: list[Waiter] = []
-        while len(batch) < size and self._waiters and self._waiters[0].call.repeatable:
+        while len(batch) < size and self._waiters and not self._waiters[0].call.travels_alone:
             waiter = self._waiters.popleft()
             if not waiter.outcome.done():
                 batch.append(waiter)

@@ -5,6 +5,7 @@ import math
 LARGEST_BATCH = 8
 # With confirmed grants, each reply holds up the next. A lease counts from its request, so a batch must be quick.
 BATCH_TIME = 0.05
+SHORTEST_LEASE = 2.0  # The commands of a shorter lease travel alone, because a batch would use up too much of it.
 DECAY = 0.9  # for each exchange. Quick replies between slow ones must not make the server look quick.
 
 
