@@ -191,3 +191,17 @@ suite('Sentinel', {
     await locks.using('k', ignore);
   },
 }, ['ioredis']);
+
+suite('shared writes', {
+  async 'releases do not wait for code that blocks'(scene) {
+    const { server } = await scene.simple();
+    const program = scene.withLocks({ port: server.port }, `
+      const holds = await Promise.all([...'abcd'].map((key) => locks.acquire(key, { ttl: ${LONG} })));
+      console.log('held');
+      for (const key of 'ijk') void locks.acquire(key);
+      for (const hold of holds) void hold.release();
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${LONG});`);
+    await eventually('the program holds its locks', () => program.output.includes('held'));
+    await eventually('the locks are free', async () => (await server.redis.exists(...'abcd')) === 0);
+  },
+}, ['ioredis']);
