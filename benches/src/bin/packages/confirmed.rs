@@ -43,8 +43,8 @@ pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
 
 /// The callers mostly wait for the replicas. So a short warm-up and one round are enough.
 fn locks_per_trip(arguments: &Arguments, package: &Package, site: &Site) -> Result<f64> {
-    // The first calls of a process share a connection. With far replicas, a release would be late
-    // there, which is an error in Rust.
+    // A new process sends its first calls on one connection. With far replicas, a release would
+    // wait too long there, and Rust reports that as an error. So the warm-up has near replicas.
     site.link.set_delay(NEAR);
     let mut service = start(package, FEW_CALLERS, site)?;
     service.warm_up(1)?;
