@@ -119,6 +119,24 @@ def test_no_thread_gets_a_lock_while_the_process_ends(run: Run, server: Server, 
     assert not server.call("EXISTS", "late")
 
 
+def test_a_thread_whose_grant_comes_during_the_exit_sleeps(run: Run, server: Server) -> None:
+    """Threads that spin would use up the time of the last commands."""
+    process = run("""
+        def begin(self, *arguments, begin=redislock._lease.Lease.begin):
+            self._runtime.halt(1)
+            return begin(self, *arguments)
+        redislock._lease.Lease.begin = begin
+        before = time.thread_time()
+        try:
+            locks.acquire("k")
+        except redislock.LockLost:
+            print("seconds", time.thread_time() - before)
+        """)
+    assert float(process.read("seconds")) < 0.2
+    assert process.wait() == 0
+    assert not server.call("EXISTS", "k")
+
+
 def test_interrupt_in_a_greenlet_of_the_package(run: Run) -> None:
     process = run(f"""
         {GEVENT}
