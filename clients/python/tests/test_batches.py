@@ -216,6 +216,36 @@ async def test_short_leases_travel_alone(library: Any, setup: Single, option: st
     await crowd.expect_no_locks()
 
 
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("option", ["ttl", "at_most"])
+async def test_a_grant_that_its_batch_has_delayed_gets_a_new_lease(library: Any, setup: Single, option: str) -> None:
+    """If the replicas suddenly slow down, too little of the first lease is left for an extension."""
+    crowd = Crowd(library, setup)
+    lease_s = 6
+    options: dict[str, Any] = {option: lease_s}
+    requests: list[bytes] = []
+
+    def delay_batch(words: list[bytes]) -> list[bytes]:
+        if words[0] == b"LOCK.ACQUIRE":
+            if hit and words[1] == late_keys()[0] and words[1] not in requests:
+                time.sleep(lease_s / 3)
+            requests.append(words[1])
+        return words
+
+    def late_keys() -> list[bytes]:
+        return [words[1] for words in hit[0] if words[0] == "LOCK.ACQUIRE"]
+
+    async def turn(key: str) -> None:
+        with suppress(redislock.LockLost):  # The machine can be busy.
+            await (await crowd.locks.acquire(key, **options)).release()
+
+    crowd.proxy.rewrite = delay_batch
+    hit = crowd.at_next_requests(lambda: None)
+    await crowd.run(turn, turns=1)
+    assert all(requests.count(key) > 1 for key in late_keys())
+    await crowd.expect_no_locks()
+
+
 async def test_slow_replies_get_no_batches(library: Any, setup: Single) -> None:
     """With confirmed grants, the last lease of a batch would begin long before its reply."""
     crowd = Crowd(library, setup)
