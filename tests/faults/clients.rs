@@ -55,6 +55,7 @@ struct Shared {
     grants: Vec<AtomicU64>,
 }
 
+/// The running clients. Dropping this value stops them.
 pub struct Clients {
     shared: Arc<Shared>,
     ports: Vec<u16>,
@@ -99,10 +100,18 @@ impl Clients {
     }
 
     /// Stops the clients and returns their grants.
-    pub fn stop(self) -> Vec<Grant> {
+    pub fn stop(mut self) -> Vec<Grant> {
         self.shared.is_over.store(true, Ordering::Relaxed);
-        let histories = self.threads.into_iter().map(|it| it.join().expect("a client panicked"));
+        let histories = self.threads.drain(..).map(|it| it.join().expect("a client panicked"));
         histories.flatten().collect()
+    }
+}
+
+/// The clients of a failed campaign would take CPU time from the other campaigns, and could reach a
+/// later server on the same port.
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.shared.is_over.store(true, Ordering::Relaxed);
     }
 }
 
@@ -280,4 +289,14 @@ impl Client {
         let patience = Duration::from_millis(self.habits.block_ms) + PATIENCE;
         self.links.call(port, request, is_impatient, patience)
     }
+}
+
+#[test]
+fn a_failed_campaign_stops_its_clients() {
+    let server = crate::support::Server::start();
+    let mut admin = server.client();
+    let clients = Clients::start(&[server.port()], USUAL, 0);
+    clients.await_grants();
+    drop(clients); // as a panic does
+    crate::support::until("all clients have left", || admin.info("connected_clients") == "1");
 }

@@ -60,9 +60,9 @@ fn run<D: Deployment>(
     let max_ttl = hosts.max_ttl;
     let has_load = hosts.setup.has_load();
     let servers: Vec<u16> = hosts.servers.iter().map(Server::port).collect();
-    let front = network::open_front(&hosts.network, servers.clone());
+    let front = network::Front::open(&hosts.network, servers.clone());
     let clients =
-        Clients::start(&[&servers[..], &[front]].concat(), habits, campaign.random.u64(..));
+        Clients::start(&[&servers[..], &[front.port]].concat(), habits, campaign.random.u64(..));
     clients.await_grants();
     let mut grants = Vec::new();
     let mut total = Harm::default();

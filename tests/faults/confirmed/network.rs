@@ -9,6 +9,7 @@ use crate::support::Proxy;
 use crate::support::proxy::Direction;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Sender, TryRecvError};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::sleep;
 use std::time::Duration;
@@ -99,27 +100,30 @@ fn host_at(address: IpAddr) -> Option<usize> {
     }
 }
 
-/// Opens a gate for clients that leads to the master, as a load balancer does. Established
-/// connections stay with their server. Returns the port of the gate.
-pub fn open_front(network: &Network, ports: Vec<u16>) -> u16 {
-    let gate = network.open_gate(0);
-    let port = gate.port();
-    std::thread::spawn(move || {
-        let mut failures = 0;
-        // If no server replies for a long time, the test has ended.
-        while failures < 1_000 {
-            failures += 1;
-            for &port in &ports {
-                let is_master = is_master(port);
-                failures = if is_master.is_ok() { 0 } else { failures };
-                if is_master.unwrap_or(false) {
-                    gate.lead_to(port);
+/// A gate for clients that leads to the master, as a load balancer does. Established connections
+/// stay with their server. Dropping this value closes the gate.
+pub struct Front {
+    pub port: u16,
+    _keeps_open: Sender<()>,
+}
+
+impl Front {
+    pub fn open(network: &Network, ports: Vec<u16>) -> Self {
+        let gate = network.open_gate(0);
+        let (keeps_open, closed) = mpsc::channel();
+        let front = Self { port: gate.port(), _keeps_open: keeps_open };
+        std::thread::spawn(move || {
+            while closed.try_recv() == Err(TryRecvError::Empty) {
+                for &port in &ports {
+                    if is_master(port).unwrap_or(false) {
+                        gate.lead_to(port);
+                    }
                 }
+                sleep(Duration::from_millis(50));
             }
-            sleep(Duration::from_millis(50));
-        }
-    });
-    port
+        });
+        front
+    }
 }
 
 /// Returns whether a server is a master, or an error if it does not reply soon.
