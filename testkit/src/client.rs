@@ -142,30 +142,6 @@ impl Client {
         values.into_iter().map(text).collect()
     }
 
-    /// Returns all keys of the data type `name` in the selected database.
-    pub fn names_of_type(&mut self, name: &str) -> Vec<String> {
-        let mut names = Vec::new();
-        let mut cursor = "0".to_owned();
-        loop {
-            let words = ["SCAN", &cursor, "COUNT", "1000", "TYPE", name];
-            let (next, found) = match self.call(&words) {
-                Value::Array(reply) => match <[Value; 2]>::try_from(reply) {
-                    Ok([Value::BulkString(next), Value::Array(found)]) => (next, found),
-                    other => panic!("SCAN: {other:?}"),
-                },
-                other => panic!("SCAN: {other:?}"),
-            };
-            names.extend(found.into_iter().map(|key| match key {
-                Value::BulkString(bytes) => bytes.escape_ascii().to_string(),
-                other => panic!("SCAN: {other:?}"),
-            }));
-            cursor = String::from_utf8_lossy(&next).into_owned();
-            if cursor == "0" {
-                return names;
-            }
-        }
-    }
-
     /// Returns the value of an INFO field.
     pub fn info(&mut self, field: &str) -> String {
         let section = match field {

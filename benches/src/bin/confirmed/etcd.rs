@@ -1,7 +1,7 @@
 //! A cluster of etcd, and its client in benches/etcd.
 
+use crate::Turn;
 use crate::pauses::Grants;
-use crate::speed::Turn;
 use redis_lock_bench::Result;
 use redis_lock_testkit::Process;
 use redis_lock_testkit::server::free_port;

@@ -15,6 +15,10 @@ mod speed;
 use clap::{Parser, ValueEnum};
 use redis_lock_bench::Result;
 
+/// The milliseconds from a request for a lock until the client had the lock, and until it had
+/// released the lock.
+type Turn = [f64; 2];
+
 /// Measures the speed of confirmed grants, the harm of everyday events, and the cost of many notes.
 #[derive(Parser)]
 struct Arguments {

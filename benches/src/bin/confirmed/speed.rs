@@ -2,7 +2,7 @@
 
 use crate::etcd::Etcd;
 use crate::site::{self, Site};
-use crate::{Arguments, percentile};
+use crate::{Arguments, Turn, percentile};
 use redis_lock_bench::requests::Form;
 use redis_lock_bench::{Command, Connection, Result};
 use std::sync::Barrier;
@@ -22,10 +22,6 @@ const WAYS: [(&str, &str, Request); 3] = [
     ("`confirm-grants yes`", "yes", Request::Acquire),
     ("`WAIT`", "no", Request::AcquireAndWait),
 ];
-
-/// The milliseconds from a request for a lock until the client had the lock, and until it had
-/// released the lock.
-pub type Turn = [f64; 2];
 
 /// The name of a way to get a lock, and a function that lets a number of clients use it.
 type Way<'a> = (String, Box<dyn Fn(usize) -> Result<Vec<Turn>> + 'a>);
