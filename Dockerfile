@@ -34,6 +34,7 @@ FROM redis:${REDIS}
 COPY --from=files /files/bin/redis-lock /usr/local/bin/
 COPY --from=files /files/lib/redis/modules/libredis_lock.so /usr/local/lib/redis-lock/
 COPY --from=files /files/share/redis-lock/monitoring /usr/local/share/redis-lock/monitoring
+COPY --from=files /files/share/redis-lock/LICENSE-* /files/share/redis-lock/NOTICES /usr/local/share/redis-lock/
 COPY --from=files /files/share/redis-lock/redis.conf /usr/local/etc/redis/
 COPY packaging/entrypoint /usr/local/bin/redis-lock-entrypoint
 # The official entrypoint passes --loadmodule for each file in /usr/local/lib/redis/modules. After CONFIG REWRITE, the next
