@@ -9,7 +9,7 @@ jobs:
     uses: ./.github/workflows/ci.yml
   build:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 150
     container:
       image: rust:1.95-bookworm
       options: --init --privileged # the tests run the files in other root directories
@@ -35,30 +35,77 @@ jobs:
   publish:
     needs: [test, build]
     runs-on: ubuntu-latest
+    timeout-minutes: 30
     permissions:
       contents: write
+      packages: write
     env:
-      IMAGE: ${{ vars.IMAGE }}
+      IMAGE: ${{ vars.IMAGE || format('ghcr.io/{0}', github.repository) }}
     steps:
       - uses: actions/download-artifact@v5
         with:
           name: dist
       - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
-      - uses: docker/login-action@v3
+      - if: ${{ !vars.IMAGE }}
+        uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - if: ${{ vars.IMAGE }}
+        uses: docker/login-action@v3
         with:
           registry: ${{ vars.REGISTRY }} # without it, Docker's default registry
           username: ${{ vars.REGISTRY_USER }}
           password: ${{ secrets.REGISTRY_TOKEN }}
       - name: Publish the images, with the files that the job build has tested
         run: |
+          image=${IMAGE,,} # an account can have capitals, but an image cannot
           version=${GITHUB_REF_NAME#v}
           publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
-          publish -t "${IMAGE:?Set the repository variable IMAGE.}:$version" -t "$IMAGE:latest"
-          publish -t "$IMAGE:$version-alpine" -t "$IMAGE:alpine" --build-arg REDIS=8.8-alpine
+          publish -t "$image:$version" -t "$image:latest"
+          publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.8-alpine
       - run: |
-          notes="CHANGELOG.md lists the changes. The image is \`$IMAGE:${GITHUB_REF_NAME#v}\`."
+          notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${GITHUB_REF_NAME#v}\`."
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes "$notes" ./*
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+  # No registry takes a version back, so these jobs come last.
+  go:
+    needs: publish
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - run: packaging/publish go
+  # Each registry has a job of its own, so that a failed one can run again alone.
+  registry:
+    name: packaging/publish ${{ matrix.registry }}
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        registry: [pypi, npm, crates, maven]
+    runs-on: ubuntu-latest # it has Python, Node, Rust, a JDK and Maven
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: target/dist
+      - run: packaging/publish ${{ matrix.registry }}
+        env: # each job gets only its own secrets
+          PYPI_TOKEN: ${{ matrix.registry == 'pypi' && secrets.PYPI_TOKEN || '' }}
+          NPM_TOKEN: ${{ matrix.registry == 'npm' && secrets.NPM_TOKEN || '' }}
+          CARGO_REGISTRY_TOKEN: ${{ matrix.registry == 'crates' && secrets.CARGO_REGISTRY_TOKEN || '' }}
+          MAVEN_USER: ${{ matrix.registry == 'maven' && secrets.MAVEN_USER || '' }}
+          MAVEN_TOKEN: ${{ matrix.registry == 'maven' && secrets.MAVEN_TOKEN || '' }}
+          MAVEN_GPG_KEY: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_KEY || '' }}
+          MAVEN_GPG_PASSPHRASE: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_PASSPHRASE || '' }}

@@ -9,9 +9,20 @@
   <description>Fair locks with fencing tokens for Lettuce, on the Redis module redis-lock</description>
   <url>https://github.com/redis-lock/redis-lock</url>
   <licenses>
-    <license><name>MIT</name></license>
-    <license><name>Apache-2.0</name></license>
+    <license><name>MIT</name><url>https://opensource.org/license/mit</url></license>
+    <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0</url></license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The authors of redis-lock</name>
+      <url>https://github.com/redis-lock/redis-lock</url>
+    </developer>
+  </developers>
+  <scm>
+    <url>https://github.com/redis-lock/redis-lock</url>
+    <connection>scm:git:https://github.com/redis-lock/redis-lock.git</connection>
+    <developerConnection>scm:git:ssh://git@github.com/redis-lock/redis-lock.git</developerConnection>
+  </scm>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
@@ -262,6 +273,38 @@
               <legacyMode>true</legacyMode>
             </configuration>
             <executions><execution><goals><goal>jar</goal></goals></execution></executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
+    <!-- Checks the rules of Maven Central, signs the files, and publishes them. packaging/publish uses it. -->
+    <profile>
+      <id>central</id>
+      <build>
+        <plugins>
+          <plugin>
+            <groupId>org.kordamp.maven</groupId>
+            <artifactId>pomchecker-maven-plugin</artifactId>
+            <version>1.14.0</version>
+            <executions><execution><phase>validate</phase><goals><goal>check-maven-central</goal></goals></execution></executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-gpg-plugin</artifactId>
+            <version>3.2.8</version>
+            <!-- This signer reads MAVEN_GPG_KEY and MAVEN_GPG_PASSPHRASE, and needs no keyring. -->
+            <configuration><signer>bc</signer></configuration>
+            <executions><execution><goals><goal>sign</goal></goals></execution></executions>
+          </plugin>
+          <plugin>
+            <groupId>org.sonatype.central</groupId>
+            <artifactId>central-publishing-maven-plugin</artifactId>
+            <version>0.12.0</version>
+            <extensions>true</extensions>
+            <configuration>
+              <autoPublish>true</autoPublish>
+              <waitUntil>published</waitUntil>
+            </configuration>
           </plugin>
         </plugins>
       </build>

@@ -75,8 +75,15 @@ def chosen_files(job: Job, pattern: str, always: str) -> list[str]:
     return stems
 
 
+def go_path(module: Path) -> str:
+    return (module / "go.mod").read_text().split()[1]
+
+
 def test_go(job: Job) -> int:
     package = job.folder / "clients/go"
+    # The release can have another address of the repository.
+    for test in package.rglob("*_test.go"):
+        test.write_text(test.read_text().replace(go_path(package), go_path(CLIENTS / "go")))
     job.run(package, "find", "-name", "*.go", "!", "-name", "*_test.go", "!", "-path", "*/testdata/*", "-delete")
     shutil.copytree(CLIENTS / "go", package, ignore=shutil.ignore_patterns("*_test.go", "*.md"), dirs_exist_ok=True)
     passed = 0
