@@ -107,8 +107,9 @@ impl Shared {
             return;
         }
         let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
-        assert!(sent.expect("the program kill").success(), "SIG{name} to {pid}");
+        // A small system has no program `kill`, but its shell has that command.
+        let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {pid}")]).status();
+        assert!(sent.expect("a shell").success(), "SIG{name} to {pid}");
     }
 }
 
