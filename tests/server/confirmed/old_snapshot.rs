@@ -51,6 +51,10 @@ fn a_key_keeps_its_ttl_unless_its_lease_has_grown_after_the_snapshot() {
     }
     trio.catch_up();
     master.say("SAVE");
+    // A late replica makes its note longer, which looks like an extension. A lease does not run down
+    // in the file, so this wait makes up for the delay.
+    let saved_ms = master.left_ms("same");
+    until("the lease runs down", || master.left_ms("same") < saved_ms - 5_000);
     assert_eq!(confirmed(&mut master, &format!("LOCK.EXTEND extended alice {LEASE_MS}")), 1);
     trio.catch_up();
 
