@@ -2,6 +2,7 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch: # runs the jobs test and build, and publishes nothing
 permissions:
   contents: read
 jobs:
@@ -22,17 +23,22 @@ jobs:
           node-version: 20
       - uses: actions/setup-go@v6
         with:
-          go-version-file: clients/go/go.mod
+          go-version-file: clients/go/redsync/go.mod # of the two modules, it needs the newer Go
           cache: false
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory '*'
-      - run: test "$GITHUB_REF_NAME" = "v$(packaging/version)"
+      - name: Check that the manifests have this repository's address
+        shell: bash
+        run: packaging/address | grep -ixF "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - if: github.event_name == 'push'
+        run: test "$GITHUB_REF_NAME" = "v$(packaging/version)"
       - run: make dist test-dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist
           path: target/dist
   publish:
+    if: github.event_name == 'push'
     needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -89,8 +95,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        registry: [pypi, npm, crates, maven]
-    runs-on: ubuntu-latest # it has Python, Node, Rust, a JDK and Maven
+        registry: [pypi, crates, maven]
+    runs-on: ubuntu-latest # it has Python, Rust, a JDK and Maven
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
@@ -103,9 +109,27 @@ jobs:
       - run: packaging/publish ${{ matrix.registry }}
         env: # each job gets only its own secrets
           PYPI_TOKEN: ${{ matrix.registry == 'pypi' && secrets.PYPI_TOKEN || '' }}
-          NPM_TOKEN: ${{ matrix.registry == 'npm' && secrets.NPM_TOKEN || '' }}
           CARGO_REGISTRY_TOKEN: ${{ matrix.registry == 'crates' && secrets.CARGO_REGISTRY_TOKEN || '' }}
           MAVEN_USER: ${{ matrix.registry == 'maven' && secrets.MAVEN_USER || '' }}
           MAVEN_TOKEN: ${{ matrix.registry == 'maven' && secrets.MAVEN_TOKEN || '' }}
           MAVEN_GPG_KEY: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_KEY || '' }}
           MAVEN_GPG_PASSPHRASE: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_PASSPHRASE || '' }}
+  npm:
+    needs: publish
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    permissions:
+      contents: read
+      id-token: write # npm trusts this workflow
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24 # trusted publishing needs npm 11.5.1
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: target/dist
+      - run: packaging/publish npm
+        env:
+          NPM_TRUSTED: ${{ vars.NPM_TRUSTED }}

@@ -286,7 +286,7 @@
           <plugin>
             <groupId>org.kordamp.maven</groupId>
             <artifactId>pomchecker-maven-plugin</artifactId>
-            <version>1.14.0</version>
+            <version>1.7.0</version> <!-- later ones need Maven 3.9, which Debian 12 lacks -->
             <executions><execution><phase>validate</phase><goals><goal>check-maven-central</goal></goals></execution></executions>
           </plugin>
           <plugin>
