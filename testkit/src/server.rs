@@ -29,10 +29,11 @@ enum Start {
 }
 
 /// Compiles a C file of this repository to a shared library in `directory`. Returns its path.
+/// For a server on another processor, `REDIS_SERVER_CC` names the compiler.
 pub fn compile(source: &str, directory: &Path) -> PathBuf {
     let source = super::in_repository(source);
     let library = directory.join("library.so");
-    let mut compile = Command::new("cc");
+    let mut compile = Command::new(std::env::var_os("REDIS_SERVER_CC").unwrap_or("cc".into()));
     compile.args(["-shared", "-fPIC", "-O2", "-o"]).args([&library, &source]);
     assert!(compile.status().expect("a C compiler").success());
     library
