@@ -60,4 +60,5 @@ def test_too_few_file_descriptors(site: Site) -> None:
             break
         errors.append(done.stderr)
     assert done.stdout
-    assert any("cannot start the job: Too many open files" in error for error in errors)
+    # Each C library has its own words for this error.
+    assert any("cannot start the job: " in error and "(os error 24)" in error for error in errors)

@@ -92,7 +92,7 @@ def test_watch_names_a_missing_permission(site: Site) -> None:
 
 
 def test_install_brings_completions_and_man_pages(site: Site) -> None:
-    make = f"env -u MAKEFLAGS make -C '{ROOT}' PROGRAM='{PROGRAM}' PREFIX=$PWD/prefix"
+    make = f"env -u MAKEFLAGS make -C '{ROOT}' PROGRAM='{PROGRAM}' MODULE=$REDIS_LOCK_MODULE PREFIX=$PWD/prefix"
     site.shell(f"{make} install && prefix/bin/redis-lock run k -- true")
     site.shell(". prefix/share/bash-completion/completions/redis-lock; complete -p redis-lock")
     site.shell("grep LOCK_TOKEN prefix/share/man/man1/redis-lock-run.1")

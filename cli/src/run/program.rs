@@ -1,13 +1,15 @@
-//! Finds out why the program of a job cannot start.
+//! Starts the program of a job, or finds out why it cannot start.
 
 use crate::failure::{Failure, Result};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 pub const CANNOT_START: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -27,6 +29,18 @@ pub fn check(program: &OsStr) -> Result {
         }
     }
     Ok(())
+}
+
+/// Replaces this process with the job. Returns only if that fails.
+pub fn exec(program: &OsStr, args: &[OsString]) -> io::Error {
+    let error = Command::new(program).args(args).exec();
+    // glibc gives a script without `#!` to the shell. A release contains musl, which does not.
+    if error.raw_os_error() == Some(Errno::ENOEXEC as i32)
+        && let Ok(Some(script)) = find(program)
+    {
+        return Command::new("/bin/sh").arg(script).args(args).exec();
+    }
+    error
 }
 
 /// Explains an error of `exec`, which blames the job for a missing interpreter.

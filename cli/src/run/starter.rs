@@ -12,8 +12,6 @@ use crate::output::Output;
 use nix::unistd::{Pid, close, getpgid};
 use std::ffi::OsString;
 use std::io::{IsTerminal, stdin, stdout};
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 
 pub const ROLE: &str = "--internal-starter";
 
@@ -54,7 +52,7 @@ fn start(
         Ok(receipt) => receipt,
         Err(error) => return Failure::new(CANNOT_START, format!("cannot start the job: {error}")),
     };
-    let error = Command::new(program).args(args).exec();
+    let error = program::exec(program, args);
     receipt.revoke();
     program::explain(program, &error)
 }
