@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from servers import Server
+from servers import Server, eventually
 from site_under_test import Site
 
 # A process title would hide the options from doctor.
@@ -34,3 +34,10 @@ def mend(site: Site, fault: str, arguments: str = "") -> None:
 
 def use_three(site: Site, *settings: str) -> list[Server]:
     return [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
+
+
+def use_confirmed(site: Site) -> list[Server]:
+    """Waits until doctor finds nothing. A new master reports `no replica` until the first offset arrives."""
+    servers = use_three(site, *CONFIRMED)
+    eventually("nothing is wrong", lambda: faults(site) == {})
+    return servers
