@@ -39,6 +39,7 @@ QUIET_S = 4
 @pytest.mark.setups(*SETUPS)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.urgent
+@pytest.mark.traffic
 def test_storm(scene: Scene, seed: int) -> None:
     storm = Storm(scene, seed)
     try:
