@@ -270,8 +270,9 @@ def test_at_most(scene: Scene, ttl: int) -> None:
     sleep_until_nearly_expired(scene, at_most + 5000)
     assert "at most" in expect_stop_before_expiry(worker)
     assert worker.at - start > at_most / 1000 - 2.5, "the work was stopped early"
-    _, last = scene.commands("ACQUIRE", "EXTEND")[0]
-    assert str(ttl) not in last, "the last lease is a full one"
+    # An earlier extension that had to open its connection can arrive after the last one.
+    latest = scene.commands("ACQUIRE", "EXTEND")[:2]
+    assert any(str(ttl) not in words for _, words in latest), "the last lease is a full one"
 
 
 @pytest.mark.setups("single", "cluster")
