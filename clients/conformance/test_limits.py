@@ -6,7 +6,7 @@ import time
 import pytest
 from crowd import Crowd
 from network import Network
-from scene import LONG, POSITIONS, Scene, acquire, alone, expect_crowd, finish, start_crowd
+from scene import LONG, POSITIONS, Scene, acquire, expect_crowd, finish, start_crowd
 from servers import PATIENCE_S, eventually
 from setups import Sentinel
 
@@ -131,6 +131,7 @@ def test_local_queue(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 @pytest.mark.parametrize("ending", ["wait", "cancel"])
+@pytest.mark.urgent  # A waiter without a core loses its position after 5 s.
 def test_newcomers_pass_the_local_queue_after_a_caller_has_given_up(scene: Scene, ending: str) -> None:
     """Otherwise short waits run out soon after the local queue, and the process gets no turns beside another one."""
     worker = scene.worker()
@@ -155,6 +156,7 @@ def test_newcomers_pass_the_local_queue_after_a_caller_has_given_up(scene: Scene
 
 
 @pytest.mark.setups("single")
+@pytest.mark.urgent
 def test_callers_keep_their_order_after_a_grant(scene: Scene) -> None:
     worker = scene.worker()
     scene.take()
@@ -218,8 +220,8 @@ def test_holder_passes_waiters(scene: Scene) -> None:
 
 @LARGE
 @pytest.mark.urgent
+@pytest.mark.exclusive
 @pytest.mark.setups("sentinel")
-@alone()
 def test_many_held_locks(scene: Scene) -> None:
     assert isinstance(scene.setup, Sentinel)
     count, ttl_s, round_trip_s = int(os.environ.get("HELD", 10_000)), 30, 0.004
