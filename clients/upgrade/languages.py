@@ -151,6 +151,8 @@ def rust_options(job: Job) -> list[str]:
 
 
 def test_rust(job: Job) -> int:
+    if not shutil.which("kill"):  # The released tests send their signals with this program.
+        job.run(ROOT, "scripts/setup", "procps")
     rustc = ["rustc", *rust_options(job), "--cap-lints=allow"]
     testkit = job.folder / "testkit"
     if testkit.exists():
