@@ -192,6 +192,25 @@ suite('Sentinel', {
   },
 }, ['ioredis']);
 
+suite('Sentinel in trouble', {
+  async "the first lock does not wait for the user's client to find a master"(scene) {
+    const master = await scene.server('user app on >pw ~* &* +@all');
+    const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const { client, close } = await connect(scene.library, { kind: 'sentinel', port: sentinel.port, username: 'app', password: 'pw' });
+    scene.cleanups.push(close);
+    const locks = new Locks(client);
+    // The sentinel now takes the master for down. node-redis looks for another one, as it does during a failover.
+    await master.redis.call('ACL', 'SETUSER', 'default', '-ping');
+    await sentinel.redis.call('SENTINEL', 'SET', 'main', 'down-after-milliseconds', 100);
+    const connections = async () => Number(/total_connections_received:(\d+)/.exec(await sentinel.redis.info('stats'))?.[1]);
+    await eventually('the master counts as down', () => sentinel.program.output.includes('+sdown master'));
+    const before = await connections();
+    await eventually('the client asks the sentinel', async () => (await connections()) > before);
+    // node-redis looks for 16 s.
+    assert.equal(await locks.using('k', { wait: 10_000 }, () => 'done'), 'done');
+  },
+}, ['node-redis']);
+
 suite('shared writes', {
   async 'releases do not wait for code that blocks'(scene) {
     const { server } = await scene.simple();
