@@ -67,7 +67,7 @@ fn a_script_with_keys_in_two_slots_does_no_harm() {
         at.check(&format!(
             "
             EVAL \"return redis.pcall('MSET', KEYS[1], '1', 'other', '1')\" 1 {{a}}k   -> ...
-            LOCK.MACQUIRE 2 {{{number}}}i {{{number}}}j alice 60000 -> t0
+            LOCK.MACQUIRE 2 {{{number}}}i {{{number}}}j alice 60000 -> u1
             LOCK.ACQUIRE {{{number}}}k alice 60000              -> t1
             bob: LOCK.ACQUIRE {{{number}}}k bob 50 BLOCK 5000   -> waits
             "
