@@ -144,6 +144,9 @@ fn a_replica_serves_old_locks_while_it_loads_new_ones() {
     let slow = ["key-load-delay 10000", "loading-process-events-interval-bytes 1024"];
     let mut replica = replica_of(&master, &[&["repl-diskless-load swapdb"], &slow[..]].concat());
     let mut on_replica = replica.client();
+    if replica.version().exits_if_rdb_channel_is_aborted() {
+        on_replica.say("CONFIG SET repl-rdb-channel no");
+    }
     for is_aborted in [true, false] {
         // The replica misses more data than the backlog holds, so it needs a full synchronization.
         replica.signal("STOP");
