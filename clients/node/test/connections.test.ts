@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster, Redis } from 'ioredis';
-import { createClient } from 'redis';
+import { createClient, createSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
 import { aborted, eventually, LONG, suite, times } from './scene';
@@ -208,6 +208,39 @@ suite('Sentinel in trouble', {
     await eventually('the client asks the sentinel', async () => (await connections()) > before);
     // node-redis looks for 16 s.
     assert.equal(await locks.using('k', { wait: 10_000 }, () => 'done'), 'done');
+  },
+
+  async 'the first lock waits for the successor of a crashed master'(scene) {
+    const [master, successor] = [await scene.server(), await scene.server()];
+    const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const { client, close } = await connect(scene.library, { kind: 'sentinel', port: sentinel.port });
+    scene.cleanups.push(close);
+    const locks = new Locks(client);
+    await master.kill();
+    const failOver = async () => {
+      await sleep(500);
+      await Promise.all([
+        sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
+        sentinel.redis.call('SENTINEL', 'MONITOR', 'main', host, successor.port, 2),
+      ]);
+    };
+    const [result] = await Promise.all([locks.using('k', { wait: 20_000 }, () => 'done'), failOver()]);
+    assert.equal(result, 'done');
+  },
+
+  async 'a Locks that is created without a master leaves the client alone'(scene) {
+    const master = await scene.server();
+    const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const client = createSentinel({ name: 'main', sentinelRootNodes: [{ host, port: sentinel.port }] });
+    await client.on('error', ignore).connect();
+    await master.kill();
+    await eventually('the client has lost its master', () => !client.getMasterNode());
+    sentinel.program.child.kill('SIGSTOP');
+    new Locks(client);
+    await sleep(300);
+    // If the client were looking for a master, this would wait for the frozen sentinel.
+    const end = client.destroy().then(() => 'ended');
+    assert.equal(await Promise.race([end, sleep(10_000, 'still running', { ref: false })]), 'ended');
   },
 }, ['node-redis']);
 
