@@ -5,10 +5,10 @@
 //! itself.
 
 use super::arguments::{Arguments, KEY};
-use super::dispatch;
+use super::{dispatch, guarded};
 use crate::cluster::slot_of;
 use crate::error::Error;
-use crate::permission::permission;
+use crate::permission::permission_at_any_size;
 use crate::server::api::Access;
 use crate::server::call::Permission;
 use crate::server::client_call::NoReply;
@@ -18,6 +18,8 @@ use crate::{counters, state};
 
 pub const COMMAND: Command = Command {
     name: c"lock.guard",
+    // The server applies these flags before the module sees the guarded command. So a guarded read
+    // also goes to the master, and waits while writes are paused.
     flags: c"write",
     arity: -4,
     keys: Keys::First(KeyUse::Reads),
@@ -33,119 +35,6 @@ pub const COMMAND: Command = Command {
         Arg::new(c"arg", ArgKind::String).repeated(),
     ],
 };
-
-/// The commands that LOCK.GUARD can run, in alphabetical order. Each guarded command only writes to
-/// the keys that it names, and never blocks. Some of them exist only on newer servers.
-pub const GUARDED: &[&str] = &[
-    "append",
-    "ardel",
-    "ardelrange",
-    "arinsert",
-    "armset",
-    "arring",
-    "arseek",
-    "arset",
-    "bitfield",
-    "bitop",
-    "copy",
-    "decr",
-    "decrby",
-    "del",
-    "delex",
-    "delifeq",
-    "expire",
-    "expireat",
-    "geoadd",
-    "georadius",
-    "georadiusbymember",
-    "geosearchstore",
-    "getdel",
-    "getex",
-    "getset",
-    "hdel",
-    "hexpire",
-    "hexpireat",
-    "hgetdel",
-    "hgetex",
-    "hincrby",
-    "hincrbyfloat",
-    "hmset",
-    "hpersist",
-    "hpexpire",
-    "hpexpireat",
-    "hset",
-    "hsetex",
-    "hsetnx",
-    "incr",
-    "incrby",
-    "incrbyfloat",
-    "increx",
-    "linsert",
-    "lmove",
-    "lmpop",
-    "lpop",
-    "lpush",
-    "lpushx",
-    "lrem",
-    "lset",
-    "ltrim",
-    "move",
-    "mset",
-    "msetex",
-    "msetnx",
-    "persist",
-    "pexpire",
-    "pexpireat",
-    "pfadd",
-    "pfmerge",
-    "psetex",
-    "rename",
-    "renamenx",
-    "restore",
-    "rpop",
-    "rpoplpush",
-    "rpush",
-    "rpushx",
-    "sadd",
-    "sdiffstore",
-    "set",
-    "setbit",
-    "setex",
-    "setnx",
-    "setrange",
-    "sinterstore",
-    "smove",
-    "sort",
-    "spop",
-    "srem",
-    "sunionstore",
-    "unlink",
-    "xack",
-    "xackdel",
-    "xadd",
-    "xautoclaim",
-    "xcfgset",
-    "xclaim",
-    "xdel",
-    "xdelex",
-    "xgroup",
-    "xnack",
-    "xsetid",
-    "xtrim",
-    "zadd",
-    "zdiffstore",
-    "zincrby",
-    "zinterstore",
-    "zmpop",
-    "zpopmax",
-    "zpopmin",
-    "zrangestore",
-    "zrem",
-    "zremrangebylex",
-    "zremrangebyrank",
-    "zremrangebyscore",
-    "zunionstore",
-];
 
 /// The number of arguments before the guarded command: LOCK.GUARD, the key and the token.
 const ARGS_BEFORE: usize = 3;
@@ -165,10 +54,12 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if state::is_stopped() {
         return Err(Error::Stopped);
     }
-    if !is_guarded(command.bytes()) {
+    let its_args = &all[ARGS_BEFORE + 1..];
+    let first_arg = its_args.first().map(|arg| arg.bytes());
+    let Some(access) = guarded::access_of(command.bytes(), first_arg) else {
         return Ok(refusal(ctx, command));
-    }
-    check_keys(ctx, key, &all[ARGS_BEFORE..])?;
+    };
+    check_keys(ctx, key, &all[ARGS_BEFORE..], access)?;
     let is_live = {
         let at = dispatch::open(ctx, &[key], Access::Read)?.keys[0];
         state::read(|engine| engine.is_live(state::boot_now(), &at, token))
@@ -178,18 +69,12 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         counters::count_stale_guard();
         return Err(Error::Stale(token));
     }
-    ctx.run_for_client(command, &all[ARGS_BEFORE + 1..]).map_err(|reason| match reason {
+    ctx.run_for_client(command, its_args, access).map_err(|reason| match reason {
         NoReply::NotRun => Error::TryAgain,
         NoReply::WrongType => Error::WrongType,
         NoReply::CannotWait => Error::GuardedCannotWait,
         NoReply::Withheld => Error::GuardedWithheld,
     })
-}
-
-/// Returns whether LOCK.GUARD can run this command.
-fn is_guarded(name: &[u8]) -> bool {
-    let lower = || name.iter().map(u8::to_ascii_lowercase);
-    GUARDED.binary_search_by(|guarded| guarded.bytes().cmp(lower())).is_ok()
 }
 
 /// Returns the error for a command that LOCK.GUARD cannot run. The error says why.
@@ -200,10 +85,10 @@ fn refusal(ctx: Context<'_>, command: Name<'_>) -> Reply {
         "this server has no such command"
     } else if has("blocking") {
         "this command can block"
-    } else if has("readonly") {
-        "this command writes nothing, so use a script with LOCK.FENCE"
     } else if has("module") {
         "this command belongs to a module"
+    } else if has("readonly") && !has("noscript") {
+        "this command names no key, or is newer than the module"
     } else {
         return Error::GuardedCommand.into();
     };
@@ -212,7 +97,12 @@ fn refusal(ctx: Context<'_>, command: Name<'_>) -> Reply {
 
 /// Rejects guarded commands that use the key of the lock. In a cluster, also rejects keys in a
 /// different slot than the lock, because the server checks only the lock's slot.
-fn check_keys(ctx: Context<'_>, lock: Name<'_>, command: &[Name<'_>]) -> Result<(), Error> {
+fn check_keys(
+    ctx: Context<'_>,
+    lock: Name<'_>,
+    command: &[Name<'_>],
+    access: Access,
+) -> Result<(), Error> {
     let is_cluster = state::read(|engine| engine.settings().is_cluster);
     let lock_name = lock.bytes();
     let is_lock = |name: &Name<'_>| name.bytes() == lock_name;
@@ -222,7 +112,10 @@ fn check_keys(ctx: Context<'_>, lock: Name<'_>, command: &[Name<'_>]) -> Result<
     }
     let mut keys = keys_of(ctx, command);
     if keys.iter().any(is_lock) {
-        return Err(Error::GuardedKey);
+        return Err(match access {
+            Access::Read => Error::GuardedKeyRead,
+            Access::Write => Error::GuardedKey,
+        });
     }
     if !is_cluster {
         return Ok(());
@@ -230,9 +123,10 @@ fn check_keys(ctx: Context<'_>, lock: Name<'_>, command: &[Name<'_>]) -> Result<
     if keys.iter().any(|key| slot_of(key.bytes()) != slot_of(lock.bytes())) {
         return Err(Error::GuardedSlot);
     }
-    // While a cluster slot migrates, some of its keys are already on another server.
+    // While a cluster slot migrates, some of its keys are already on another server. A read
+    // must not take such a key for a missing one, also if this server is full.
     keys.push(lock);
-    match permission(ctx, &keys) {
+    match permission_at_any_size(ctx, &keys) {
         Permission::NotHere => Err(Error::TryAgain),
         Permission::Granted | Permission::Refused(_) => Ok(()),
     }
@@ -275,15 +169,4 @@ fn sort_target<'call>(options: &[Name<'call>]) -> Option<Name<'call>> {
         }
     }
     target
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{GUARDED, is_guarded};
-
-    #[test]
-    fn guarded_commands_are_found_by_binary_search() {
-        assert!(GUARDED.is_sorted());
-        assert!(is_guarded(b"HSET") && !is_guarded(b"get"));
-    }
 }

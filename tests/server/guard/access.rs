@@ -3,7 +3,15 @@
 use super::alone_and_beside;
 use crate::support::Transcript;
 
-const CALLS: [&str; 23] = [
+const CALLS: [&str; 31] = [
+    "GET {1}",
+    "EXISTS {1} {2}",
+    "MGET {1} {2}",
+    "LCS {1} {2}",
+    "ZUNION 2 {1} {2}",
+    "SORT_RO {1}",
+    "OBJECT ENCODING {1}",
+    "MEMORY USAGE {1}",
     "SET {1} v",
     "SET {1} v GET",
     "GETDEL {1}",

@@ -118,3 +118,34 @@ fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
     );
     at.server.assert_healthy();
 }
+
+/// The deletion of an expired key is an event, in which the neighbour blocks the reader.
+#[test]
+fn a_read_never_waits_for_a_search_index() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let caller = compile("tests/server/commands/caller.c", directory.path());
+    let Some(mut at) = start(&[&format!("loadmodule {}", caller.display())]) else { return };
+    at.check(
+        "
+        DEBUG SET-ACTIVE-EXPIRE 0
+        SET n 1
+        alice: HELLO 3
+        alice: SUBSCRIBE channel
+        ",
+    );
+    for sender in ["alice:", "bob:", "CALL"] {
+        at.check(&format!(
+            "
+            SET a x PX 1
+            SET b x PX 1
+            KEYS [ab]                                   => []
+            NEIGHBOUR.HOLD
+            {sender} LOCK.GUARD k t1 GET n              -> 1
+            {sender} LOCK.GUARD k t1 MGET n a n b       -> [1, nil, 1, nil]
+            NEIGHBOUR.FREE                              -> 1
+            {sender} LOCK.GUARD k t1 EXISTS n a         -> 1
+            "
+        ));
+    }
+    at.server.assert_healthy();
+}

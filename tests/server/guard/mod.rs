@@ -9,6 +9,7 @@ mod blocked;
 mod calls;
 mod cluster;
 pub mod neighbour;
+mod reads;
 mod refusals;
 mod scan;
 

@@ -17,13 +17,17 @@ fn a_refusal_says_why_the_command_does_not_run() {
             ",
         );
         for (command, reason) in [
-            ("GET string", "this command writes nothing, so use a script with LOCK.FENCE"),
-            ("LOCK.INFO k", "this command writes nothing, so use a script with LOCK.FENCE"),
+            ("KEYS *", "this command names no key, or is newer than the module"),
+            ("SCAN 0", "this command names no key, or is newer than the module"),
+            ("LOCK.INFO k", "this command belongs to a module"),
             ("BLPOP list 0", "this command can block"),
             ("XREAD BLOCK 0 STREAMS stream $", "this command can block"),
             ("LOCK.RELEASE k alice", "this command belongs to a module"),
             ("LOCK.GUARD k t1 SET string x", "this command belongs to a module"),
             ("EVAL \"return 1\" 0", "use a script with LOCK.FENCE"),
+            ("EVAL_RO \"return 1\" 0", "use a script with LOCK.FENCE"),
+            ("MEMORY PURGE", "use a script with LOCK.FENCE"),
+            ("MEMORY", "use a script with LOCK.FENCE"),
             ("MULTI", "use a script with LOCK.FENCE"),
             ("SUBSCRIBE channel", "use a script with LOCK.FENCE"),
             ("CONFIG SET maxmemory 1", "use a script with LOCK.FENCE"),
@@ -54,7 +58,7 @@ fn a_guarded_command_that_the_server_lacks_is_named() {
     alone_and_beside(|settings| {
         let mut at = Transcript::with(settings);
         at.check("LOCK.ACQUIRE k alice 60000 -> t1");
-        for command in ["HEXPIRE", "DELEX", "DELIFEQ"] {
+        for command in ["HEXPIRE", "DELEX", "DELIFEQ", "HTTL", "DIGEST"] {
             let alone = at.call("", command);
             let guarded = at.call("", &format!("LOCK.GUARD k t1 {command}"));
             assert_eq!(guarded, alone, "{command}");

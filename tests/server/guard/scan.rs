@@ -3,7 +3,7 @@
 
 use super::{alone_and_beside, beside};
 use crate::support::resp::Wire;
-use crate::support::{Server, eventually};
+use crate::support::{Client, Server, eventually};
 use std::collections::BTreeSet;
 
 /// Commands that create a key of each type. The set has only one member, so that commands such as
@@ -18,7 +18,8 @@ const FILL: &str = "SET string 41
     XGROUP CREATE stream group 0
     XREADGROUP GROUP group c STREAMS stream >";
 
-const KEYS: [&str; 8] = ["string", "list", "hash", "set", "sorted", "places", "stream", "nothing"];
+pub const KEYS: [&str; 8] =
+    ["string", "list", "hash", "set", "sorted", "places", "stream", "nothing"];
 
 /// The arguments to try with each command. `K` stands for a key. A ttl of `9999` is so long that no
 /// key expires during the test.
@@ -82,7 +83,7 @@ const PAIRS: [&str; 3] = ["other x K x", "2 other x K x", "2 other K"];
 
 const REFUSED: &[u8] = b"-ERR LOCK.GUARD runs plain data commands only";
 
-/// Returns the commands that LOCK.GUARD allows on this server.
+/// Returns the commands that LOCK.GUARD allows on this server, whatever their arguments.
 fn guarded_commands(server: &Server) -> Vec<String> {
     let mut client = server.client();
     let token = client.acquired("k", "alice", 60_000);
@@ -98,6 +99,36 @@ fn guarded_commands(server: &Server) -> Vec<String> {
     assert_eq!(client.fence("k"), Some(token));
     client.release("k", "alice");
     names
+}
+
+/// Returns the names of the commands that match a filter of COMMAND LIST.
+fn listed(client: &mut Client, filter: &str) -> BTreeSet<String> {
+    let names = client.texts(&format!("COMMAND LIST FILTERBY {filter}"));
+    let command = |name: String| name.split('|').next().unwrap_or_default().to_owned();
+    names.into_iter().map(command).collect()
+}
+
+/// Returns the commands of an ACL category that LOCK.GUARD allows on this server.
+pub fn guarded_in(server: &Server, category: &str) -> Vec<String> {
+    let members = listed(&mut server.client(), &format!("ACLCAT {category}"));
+    let mut commands = guarded_commands(server);
+    commands.retain(|name| members.contains(name));
+    commands
+}
+
+/// Checks that LOCK.GUARD allows all commands of an ACL category, except `not_plain`, commands that
+/// can block, and commands of modules.
+fn assert_all_are_classified(category: &str, not_plain: &[&str]) {
+    alone_and_beside(|settings| {
+        let server = Server::with(settings);
+        let mut list = |filter: &str| listed(&mut server.client(), filter);
+        let mut expected = list(&format!("ACLCAT {category}"));
+        for others in ["ACLCAT blocking", "MODULE redislock", "MODULE vectorset"].map(&mut list) {
+            expected.retain(|name| !others.contains(name));
+        }
+        expected.retain(|name| !not_plain.contains(&name.as_str()));
+        assert_eq!(BTreeSet::from_iter(guarded_in(&server, category)), expected);
+    });
 }
 
 /// Commands that write, but not only to the keys that they name.
@@ -116,21 +147,23 @@ const NOT_PLAIN: [&str; 10] = [
 
 #[test]
 fn no_plain_write_is_forgotten() {
-    alone_and_beside(|settings| {
-        let server = Server::with(settings);
-        let mut client = server.client();
-        let mut list = |filter: &str| -> BTreeSet<String> {
-            let names = client.texts(&format!("COMMAND LIST FILTERBY {filter}"));
-            let command = |name: String| name.split('|').next().unwrap_or_default().to_owned();
-            names.into_iter().map(command).collect()
-        };
-        let mut expected = list("ACLCAT write");
-        for others in ["ACLCAT blocking", "MODULE redislock", "MODULE vectorset"].map(&mut list) {
-            expected.retain(|name| !others.contains(name));
-        }
-        expected.retain(|name| !NOT_PLAIN.contains(&name.as_str()));
-        assert_eq!(BTreeSet::from_iter(guarded_commands(&server)), expected);
-    });
+    assert_all_are_classified("write", &NOT_PLAIN);
+}
+
+/// Commands that read, but name no key. Of MEMORY, only MEMORY USAGE names one.
+const KEYLESS_READS: [&str; 7] =
+    ["clusterscan", "dbsize", "keys", "lolwut", "memory", "randomkey", "scan"];
+
+#[test]
+fn no_plain_read_is_forgotten() {
+    assert_all_are_classified("read", &KEYLESS_READS);
+}
+
+#[test]
+fn each_guarded_command_is_a_read_or_a_write() {
+    let server = Server::start();
+    let both = [guarded_in(&server, "read"), guarded_in(&server, "write")].concat();
+    assert_eq!(BTreeSet::from_iter(both), BTreeSet::from_iter(guarded_commands(&server)));
 }
 
 /// Returns the calls that reset all keys.
@@ -140,20 +173,20 @@ fn fill() -> Vec<String> {
 }
 
 /// Resets all keys.
-fn refill(wire: &mut Wire) {
+pub fn refill(wire: &mut Wire) {
     assert!(replies(wire, &fill()).iter().all(|reply| reply[0] != b'-'));
 }
 
 /// Sends all calls in one pipeline, and returns their replies.
-fn replies(wire: &mut Wire, calls: &[String]) -> Vec<Vec<u8>> {
+pub fn replies(wire: &mut Wire, calls: &[String]) -> Vec<Vec<u8>> {
     wire.send((calls.join("\r\n") + "\r\nPING\r\n").as_bytes()).expect("the server listens");
     let replies = calls.iter().map(|_| wire.raw_reply().expect("a reply")).collect();
     assert_eq!(wire.raw_reply().expect("a reply"), b"+PONG\r\n");
     replies
 }
 
-/// Compares one server that runs plain commands with two servers that run guarded commands. The
-/// last server has the neighbour.
+/// Compares one server that runs plain writes with two servers that run guarded writes. The last
+/// server has the neighbour. `reads.rs` compares the reads.
 fn compare(protocol: u8) {
     let mut servers = [Server::start(), Server::start(), Server::with(&beside())];
     let mut clients = servers.each_ref().map(Server::client);
@@ -162,7 +195,7 @@ fn compare(protocol: u8) {
         wire.send(format!("HELLO {protocol}\r\n").as_bytes()).expect("the server listens");
         wire.raw_reply().expect("a greeting");
     }
-    let commands = guarded_commands(&servers[0]);
+    let commands = guarded_in(&servers[0], "write");
     assert!(commands.len() > 75, "{commands:?}");
     let tokens = clients.each_mut().map(|client| client.acquired("k", "alice", 600_000));
     let args = KEYS.iter().flat_map(|key| ARGS.iter().map(|args| args.replace('K', key)));
@@ -196,12 +229,12 @@ fn compare(protocol: u8) {
 }
 
 #[test]
-fn every_guarded_command_has_its_own_reply_in_resp2() {
+fn every_guarded_write_has_its_own_reply_in_resp2() {
     compare(2);
 }
 
 #[test]
-fn every_guarded_command_has_its_own_reply_in_resp3() {
+fn every_guarded_write_has_its_own_reply_in_resp3() {
     compare(3);
 }
 
