@@ -26,6 +26,7 @@ from languages import HERE, ROOT, TESTS, Failure, Job
 
 # The commit of each release, with its packages. The latest comes first.
 RELEASES = {
+    "5fbc32e": ["go", "java", "node", "python", "rust"],
     "add90af": ["go", "java", "node", "python", "rust"],
     "ee867a6": ["go", "java", "node", "python", "rust"],
     "89e814e": ["go", "java", "node", "python", "rust"],

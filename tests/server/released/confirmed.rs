@@ -1,6 +1,6 @@
 //! Each version understands the `redislock.complete` that a release has left behind.
 //!
-//! `3/confirmed` to `5/confirmed` have the files of a master and a replica with confirmed grants
+//! `3/confirmed` to `6/confirmed` have the files of a master and a replica with confirmed grants
 //! after a clean shutdown, and the file of a running server, which stays after a crash.
 
 use super::group::DAY_MS;

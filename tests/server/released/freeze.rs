@@ -11,12 +11,12 @@ use redis::Value;
 use std::fs;
 use std::path::Path;
 
-/// Writes files like those in the folder `5` to `target/released/files`. After a release, add its
+/// Writes files like those in the folder `6` to `target/released/files`. After a release, add its
 /// files in a folder of their own. For `answers.txt`, first write the requests, and afterwards
-/// remove the lines that differ between servers. This command wrote the folder `5`, on Redis 7.0:
+/// remove the lines that differ between servers. This command wrote the folder `6`, on Redis 7.0:
 ///
 /// ```text
-/// export REDIS_LOCK_MODULE=target/released/add90af/libredis_lock.so
+/// export REDIS_LOCK_MODULE=target/released/5fbc32e/libredis_lock.so
 /// cargo test --test server -- --ignored write_the
 /// ```
 #[test]
@@ -36,7 +36,7 @@ fn write_the_files_of_a_new_version() {
     let environment = environment.map(|(name, path)| (name, path.to_str().expect("UTF-8")));
     write_the_files_of_a_server(&to, &environment);
     write_the_files_of_a_group(&to.join("confirmed"), &environment);
-    fs::write(to.join("answers.txt"), replies::record(Release::FIFTH)).expect("a file");
+    fs::write(to.join("answers.txt"), replies::record(Release::SIXTH)).expect("a file");
 }
 
 fn write_the_files_of_a_server(to: &Path, environment: &[(&str, &str)]) {

@@ -1,6 +1,6 @@
 //! What a released version has stored or offered keeps working.
 //!
-//! The folders `1` to `5` contain files that the five releases have written. No test changes
+//! The folders `1` to `6` contain files that the six releases have written. No test changes
 //! them, because they must stay exactly as users have them. Only the tests whose names begin with
 //! `upgrade` run a released module.
 
@@ -24,6 +24,7 @@ macro_rules! for_each_release {
             release_test!(release_3, THIRD, $(#[$attribute])* $name);
             release_test!(release_4, FOURTH, $(#[$attribute])* $name);
             release_test!(release_5, FIFTH, $(#[$attribute])* $name);
+            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
         }
     )+};
 }
@@ -35,6 +36,7 @@ macro_rules! for_each_release_with_notes {
             release_test!(release_3, THIRD, $(#[$attribute])* $name);
             release_test!(release_4, FOURTH, $(#[$attribute])* $name);
             release_test!(release_5, FIFTH, $(#[$attribute])* $name);
+            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
         }
     )+};
 }
@@ -45,6 +47,7 @@ macro_rules! for_each_release_since_4 {
         mod $name {
             release_test!(release_4, FOURTH, $(#[$attribute])* $name);
             release_test!(release_5, FIFTH, $(#[$attribute])* $name);
+            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
         }
     )+};
 }
