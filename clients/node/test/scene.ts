@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,6 +14,7 @@ import { connect, host, ignore, LIBRARIES, type Library, type Target } from './c
 
 export const ROOT = resolve(__dirname, '../../..');
 const MODULE = resolve(process.env.REDIS_LOCK_MODULE ?? join(ROOT, 'target/release/libredis_lock.so'));
+const SERVER = process.env.REDIS_SERVER ?? 'redis-server';
 const PATIENCE_MS = 60_000;
 /** With this lease, no extension and no expiry can hide a fault within a test. */
 export const LONG = 600_000;
@@ -56,6 +57,13 @@ export class Program {
   }
 }
 
+/** Redis 8.12 starts no cluster node without TLS unless a setting waives that. Its release candidates are called 8.11. */
+function demandsTlsOnTheBus(): boolean {
+  const line = execFileSync(SERVER, ['--version'], { encoding: 'utf8' });
+  const [, major, minor] = /^Redis .*?v=(\d+)\.(\d+)/.exec(line) ?? [];
+  return Number(major) > 8 || (Number(major) === 8 && Number(minor) >= 11);
+}
+
 /** A server on loopback. `{port2}` in a setting stands for the port after its own. */
 export class Server {
   port = 0;
@@ -69,7 +77,7 @@ export class Server {
     const lines = [`bind ${host}`, `port ${port}`, ...this.settings].join('\n');
     writeFileSync(join(this.folder, 'redis.conf'), lines.replace('{port2}', String(port + 1)) + '\n');
     const args = ['redis.conf', ...(lines.includes('sentinel monitor') ? ['--sentinel'] : [])];
-    this.program = new Program(process.env.REDIS_SERVER ?? 'redis-server', args, this.folder);
+    this.program = new Program(SERVER, args, this.folder);
     this.redis = new Redis({ host, port, lazyConnect: true, disconnectTimeout: 0 }).on('error', ignore);
     return this.program.prints(/Ready to accept connections|Sentinel ID is/);
   }
@@ -122,6 +130,7 @@ export class Scene {
   }
 
   server(...settings: string[]): Promise<Server> {
+    if (settings.includes('cluster-enabled yes') && demandsTlsOnTheBus()) settings.push('cluster-bus-port-protected-mode no');
     return this.bareServer(`loadmodule ${MODULE}`, 'save ""', ...settings);
   }
 
