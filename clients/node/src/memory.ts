@@ -5,6 +5,12 @@ import { DriverLocks } from './locks';
 import type { Options } from './options';
 import { ignore, NEVER, now, Timer } from './time';
 
+/** The defaults of all locks, and the replies of `guard`. */
+export interface MemoryOptions extends Options {
+  /** Returns the reply to a guarded command, from its words as text. `undefined` counts as nil. By default, all replies are `OK`. */
+  guardReply?: ((words: string[]) => unknown) | undefined;
+}
+
 /** A hold, or a position in the queue if it has no token. */
 interface Entry {
   keys: string[];
@@ -32,6 +38,8 @@ class MemoryServer implements Driver {
   private lastToken = 0;
   private notify: (owner: string) => void = ignore;
   private readonly expiry = new Timer(() => this.expire());
+
+  constructor(private readonly guardReply: (words: string[]) => unknown) {}
 
   isClosed = (): boolean => false;
 
@@ -114,10 +122,11 @@ class MemoryServer implements Driver {
     return known.token ? 1 : 0;
   }
 
-  private guard([key = '', token, ...write]: string[]): string {
+  private guard([key = '', token, ...write]: string[]): unknown {
     if (!this.holderOf(key, Number(token))) throw new Error('STALE the token is not live');
     this.writes.push(write);
-    return 'OK';
+    // The copy keeps `writes` as it is, whatever the function does with the words.
+    return this.guardReply([...write]) ?? null;
   }
 
   private grantIfRoom(entry: Entry, until: number): void {
@@ -133,13 +142,15 @@ class MemoryServer implements Driver {
 export class MemoryLocks extends DriverLocks {
   private readonly server: MemoryServer;
 
-  constructor(defaults: Options = {}) {
-    const server = new MemoryServer();
+  constructor(options: MemoryOptions = {}) {
+    const { guardReply = () => 'OK', ...defaults } = options ?? {}; // JavaScript can pass null.
+    if (typeof guardReply !== 'function') throw new TypeError('guardReply must be a function');
+    const server = new MemoryServer(guardReply);
     super(server, { handleSignals: false, ...defaults });
     this.server = server;
   }
 
-  /** The guarded commands that were allowed. They do not run, and their reply is `OK`. */
+  /** The guarded commands that were allowed, also the reads. They do not run. */
   get writes(): string[][] {
     return this.server.writes;
   }

@@ -70,6 +70,28 @@ void test('guard records writes until the loss', async () => {
   assert.deepEqual(memory.writes, [['SET', 'n', '1']]);
 });
 
+void test('a test chooses the reply of guard, until the loss', async () => {
+  const data = new Map<string | undefined, unknown>([['n', '100'], ['nil', null], ['zero', 0]]);
+  let calls = 0;
+  await using locks = new MemoryLocks({
+    ttl: LONG,
+    guardReply(words) {
+      calls++;
+      if (words[0] !== 'GET') throw new Error('ERR as the test wishes');
+      return data.get(words.pop());
+    },
+  });
+  const hold = await locks.acquire('k');
+  const replies = await Promise.all([Buffer.from('n'), 'nil', 'zero', 7].map((key) => hold.guard('GET', key)));
+  assert.deepEqual(replies, ['100', null, 0, null]);
+  await assert.rejects(hold.guard('DEL', 'n'), /as the test wishes/);
+  locks.lose('k');
+  await assert.rejects(locks.guard('k', hold.token, 'GET', 'n'), LostError);
+  assert.deepEqual(locks.writes.map((words) => words.join(' ')), ['GET n', 'GET nil', 'GET zero', 'GET 7', 'DEL n']);
+  assert.equal(calls, 5);
+  assert.throws(() => new MemoryLocks({ guardReply: 'OK' as never }), /must be a function/);
+});
+
 void test('a mock of Redis is told of MemoryLocks', () => {
   assert.throws(() => new Locks({ duplicate: ignore, sendCommand: ignore }), /use MemoryLocks instead of a mock/);
 });

@@ -102,6 +102,27 @@ def test_guard_records_writes_until_the_loss() -> None:
     assert locks.guarded == [("SET", b"n", 1)]
 
 
+async def test_a_test_chooses_the_reply_of_guard_until_the_loss() -> None:
+    data = {"n": b"100", "nil": None, "7": 0}
+    reply = Mock(side_effect=lambda words: data[words.pop()])
+    locks = MemoryLocks(ttl=LONG, guard_reply=reply)
+    hold = locks.acquire("k")
+    assert [hold.guard("GET", b"n"), hold.guard("GET", "nil"), hold.guard("GET", 7)] == [b"100", None, 0]
+    assert locks.writes == [["GET", "n"], ["GET", "nil"], ["GET", "7"]]
+    for unknown in "small", "large" * 9999:
+        with pytest.raises(KeyError):
+            hold.guard("GET", unknown)
+    locks.lose("k")
+    with pytest.raises(LockLost):
+        hold.guard("GET", "n")
+    assert reply.call_count == 5
+    async with AsyncMemoryLocks(guard_reply=reply).lock("k") as async_hold:
+        assert await async_hold.guard("GET", "nil") is None
+    no_function: Any = b"OK"
+    with pytest.raises(TypeError, match="must be a function"):
+        MemoryLocks(guard_reply=no_function)
+
+
 def test_guard_refuses_what_redis_py_cannot_send() -> None:
     locks = MemoryLocks(ttl=LONG)
     nothing: Any = None
