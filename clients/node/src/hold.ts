@@ -10,7 +10,7 @@ export interface Hold extends AsyncDisposable {
   readonly token: number;
   /** Aborts with a LostError if the lock is lost. */
   readonly signal: LockSignal;
-  /** Runs a write command if the lock is still held, and otherwise throws a LostError. */
+  /** Runs a read or a write if the lock is still held, and returns its reply. Otherwise throws a LostError. */
   guard(...write: Write): Promise<unknown>;
   /** Runs a function as the work of this lock, so that the locks that it requests are nested. */
   run<T>(work: () => T): T;

@@ -13,7 +13,7 @@ const redis = new Redis(Number(process.env.PORT), '127.0.0.1');
 const locks = new Locks(redis);
 
 const addOne = () => locks.using('hits:lock', async (signal, token) => {
-  const hits = Number(await redis.get('hits'));
+  const hits = Number(await locks.guard('hits:lock', token, 'GET', 'hits'));
   await locks.guard('hits:lock', token, 'SET', 'hits', hits + 1);
 });
 await Promise.all(Array.from({ length: 100 }, addOne));
