@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Queue } from 'bullmq';
 import { host } from './clients';
-import { eventually, ROOT, suite, times } from './scene';
+import { eventually, ROOT, type Server, suite, times } from './scene';
 
 const RECIPES = process.env.RECIPES ?? `${ROOT}/docs/RECIPES.md`;
 
@@ -13,12 +13,25 @@ function programOf(page: string, heading: string, port: number): string {
   return code.replace('localhost:6379', `${host}:${port}`);
 }
 
+async function countGuards({ redis }: Server): Promise<number> {
+  return Number(/cmdstat_lock\.guard:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1]);
+}
+
 suite('programs with ioredis', {
   async README(scene) {
     const { port, redis } = await scene.server();
     const program = scene.node(programOf(`${ROOT}/clients/node/README.md`, '# redis-lock', port));
     assert.equal(await program.ended, 0, program.output);
     assert.deepEqual(await redis.keys('*'), ['seat:42:guest']);
+  },
+
+  async 'the read in the README'(scene) {
+    const { port, redis } = await scene.server();
+    const page = readFileSync(`${ROOT}/clients/node/README.md`, 'utf8');
+    const code = /## Read under the lock.*?```js\n(.*?)```/s.exec(page)?.[1] ?? '';
+    const program = scene.withLocks({ port }, `${code} ${code} close();`);
+    assert.equal(await program.ended, 0, program.output);
+    assert.equal(await redis.get('visits'), '2');
   },
 
   async 'the test in the README'(scene) {
@@ -39,6 +52,7 @@ suite('programs with ioredis', {
     await server.free('account:7');
     assert.equal(await program.ended, 0, program.output);
     assert.equal(await server.redis.get('balance:7'), '50');
+    assert.equal(await countGuards(server), 10 + 10, 'each job reads and writes with guard');
   },
 }, ['ioredis']);
 
@@ -60,5 +74,6 @@ suite('programs with node-redis', {
     await eventually('it leaves before its wait ends', async () => !(await server.info('seat:1', 'waiters')), 4000);
     await server.free('seat:1');
     assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
+    assert.equal(await countGuards(server), 4 + 1, 'each request reads with guard, and one writes');
   },
 }, ['node-redis']);

@@ -35,6 +35,10 @@ def program(page: Path, heading: str, server: Server, number: int = 0) -> str:
     return text.replace("localhost:6379", f"{HOST}:{server.port}")
 
 
+def count_guards(server: Server) -> int:
+    return int(server.call("INFO", "commandstats")["cmdstat_lock.guard"]["calls"])
+
+
 def python(*arguments: str, **options: Any) -> str:
     return str(subprocess.check_output([sys.executable, *arguments], text=True, timeout=60, **options))
 
@@ -56,6 +60,13 @@ def test_readme(server: Server, number: int) -> None:
     assert server.call("GET", "seat:42:guest") == "alice"
 
 
+def test_the_read_in_the_readme(server: Server) -> None:
+    with closing(redislock.Locks(redis.Redis(HOST, server.port))) as locks:
+        for _ in range(2):
+            exec(snippet(ROOT / "clients/python/README.md", "## Read under the lock"), {"locks": locks})
+    assert server.call("GET", "visits") == "2"
+
+
 def test_the_test_in_the_readme() -> None:
     python("-c", snippet(ROOT / "clients/python/README.md", "## Test your code"))
 
@@ -65,8 +76,9 @@ def test_recipe_charges_once(server: Server) -> None:
     exec(snippet(RECIPES, "## Charge a customer once"), names)
     client = redis.Redis(HOST, server.port, decode_responses=True)
     with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor() as threads:
-        assert list(threads.map(lambda _: names["pay"](client, locks, 7, 100), range(4))) == ["receipt"] * 4
+        assert list(threads.map(lambda _: names["pay"](locks, 7, 100), range(4))) == ["receipt"] * 4
     charge.assert_called_once_with(100, idempotency_key="order-7")
+    assert count_guards(server) == 4 + 1, "each call reads with guard, and one writes"
 
 
 def test_celery(server: Server, tmp_path: Path) -> None:
@@ -83,6 +95,7 @@ def slow():
     with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
         python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
         eventually("all deposits arrive", lambda: server.call("GET", "account:7:balance") == "30")
+        assert count_guards(server) == 30 + 30, "each task reads and writes with guard"
         python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
         eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
         worker.terminate()
@@ -120,6 +133,7 @@ async def start_leader():
         ThreadPoolExecutor(10) as guests,
     ):
         assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
+        assert count_guards(server) == 10 + 1, "each request reads with guard, and one writes"
         assert post("/lead") == 200
         eventually("a background task holds a lock", lambda: server.call("EXISTS", "leader"))
         server.call("LOCK.ACQUIRE", "seat:2", "other", 600_000)
