@@ -26,6 +26,8 @@ type server struct {
 	process *exec.Cmd
 }
 
+func serverProgram() string { return cmp.Or(os.Getenv("REDIS_SERVER"), "redis-server") }
+
 // startServer starts a server that loads redis-lock. The environment variable REDIS_LOCK_MODULE sets the path of the
 // module.
 func startServer(t *testing.T, args ...string) *server {
@@ -62,7 +64,7 @@ func startProcess(t *testing.T, args ...string) *server {
 
 // start starts the server process, and waits until the server answers.
 func (s *server) start() error {
-	s.process = exec.Command(cmp.Or(os.Getenv("REDIS_SERVER"), "redis-server"), s.args...)
+	s.process = exec.Command(serverProgram(), s.args...)
 	s.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := s.process.Start(); err != nil {
 		return err
@@ -83,9 +85,23 @@ func (s *server) kill() {
 	_ = s.process.Wait()
 }
 
+// protectsClusterBus reports whether a cluster node needs TLS, or a setting that other servers refuse. That begins with
+// Redis 8.12, whose release candidates are called 8.11.
+func protectsClusterBus(t *testing.T) bool {
+	version, err := exec.Command(serverProgram(), "--version").Output()
+	check(t, err)
+	var major, minor int
+	_, err = fmt.Sscanf(string(version), "Redis server v=%d.%d", &major, &minor)
+	return err == nil && (major > 8 || major == 8 && minor >= 11)
+}
+
 // startCluster starts a cluster with one node.
 func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
-	node := startServer(t, "--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1")
+	args := []string{"--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1"}
+	if protectsClusterBus(t) {
+		args = append(args, "--cluster-bus-port-protected-mode", "no")
+	}
+	node := startServer(t, args...)
 	check(t, node.Do(t.Context(), "CLUSTER", "ADDSLOTSRANGE", 0, 16383).Err())
 	eventually(t, "the cluster is ready", func() bool {
 		return strings.Contains(node.ClusterInfo(t.Context()).Val(), "cluster_state:ok")

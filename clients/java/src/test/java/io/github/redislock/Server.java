@@ -29,6 +29,7 @@ public final class Server implements AutoCloseable {
                     System.getenv().getOrDefault("REDIS_LOCK_MODULE", "../../target/release/libredis_lock.so"))
             .toAbsolutePath()
             .toString();
+    private static final String PROGRAM = System.getenv().getOrDefault("REDIS_SERVER", "redis-server");
     private static final RedisClient CLIENT = RedisClient.create();
 
     public final int port;
@@ -47,10 +48,11 @@ public final class Server implements AutoCloseable {
             boolean isSentinel = lines.stream().anyMatch(line -> line.startsWith("sentinel"));
             if (!isSentinel && lines.stream().noneMatch(line -> line.contains("loadmodule")))
                 lines.add("loadmodule \"" + MODULE + "\"");
+            if (lines.contains("cluster-enabled yes") && protectsClusterBus())
+                lines.add("cluster-bus-port-protected-mode no");
             Files.write(folder.resolve("redis.conf"), lines);
             Path log = folder.resolve("log");
-            var command = new ArrayList<>(
-                    List.of(System.getenv().getOrDefault("REDIS_SERVER", "redis-server"), "redis.conf"));
+            var command = new ArrayList<>(List.of(PROGRAM, "redis.conf"));
             if (isSentinel) command.add("--sentinel");
             process = new ProcessBuilder(command)
                     .directory(folder.toFile())
@@ -89,6 +91,19 @@ public final class Server implements AutoCloseable {
         while (!condition.getAsBoolean()) {
             assertTrue(System.nanoTime() < end, "not within 90 s: " + what);
             LockSupport.parkNanos(5_000_000);
+        }
+    }
+
+    /**
+     * Whether a cluster node needs TLS, or a setting that other servers refuse. That begins with Redis 8.12, whose
+     * release candidates are called 8.11.
+     */
+    private static boolean protectsClusterBus() throws IOException {
+        try (var output = new ProcessBuilder(PROGRAM, "--version").start().inputReader()) {
+            Matcher version = Pattern.compile("Redis server v=(\\d+)\\.(\\d+)").matcher(output.readLine());
+            if (!version.lookingAt()) return false;
+            int major = Integer.parseInt(version.group(1));
+            return major > 8 || (major == 8 && Integer.parseInt(version.group(2)) >= 11);
         }
     }
 
