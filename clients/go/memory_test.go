@@ -5,13 +5,13 @@ package redislock_test
 import (
 	"context"
 	"errors"
-	"os"
+	"io"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
 )
 
 func expectTaken(t *testing.T, locks *redislock.MemoryLocks, key string, options ...redislock.Option) {
@@ -122,6 +122,33 @@ func TestMemoryGuardRecordsWritesUntilTheLoss(t *testing.T) {
 	}
 }
 
+func TestMemoryGuardGivesTheChosenReplyUntilTheLoss(t *testing.T) {
+	locks := redislock.NewMemoryLocks()
+	mutex := locks.Mutex("k")
+	lock(t, t.Context(), mutex)
+	get := func(key string) *redis.Cmd { return locks.Guard(t.Context(), "k", mutex.Token(), "GET", key) }
+	replies := map[string]any{"number": "41", "broken": io.EOF}
+	var asked [][]string
+	locks.SetGuardReply(func(words []string) any {
+		asked = locks.Writes() // This would hang under the mutex.
+		key := words[1]
+		clear(words)
+		return replies[key]
+	})
+	if number, err := get("number").Int64(); number != 41 {
+		t.Error(number, err)
+	}
+	if err := get("missing").Err(); err != redis.Nil {
+		t.Error(err)
+	}
+	expectKind(t, get("broken").Err(), io.EOF)
+	locks.Lose("k")
+	expectKind(t, get("number").Err(), redislock.ErrLost)
+	if !reflect.DeepEqual(asked, [][]string{{"GET", "number"}, {"GET", "missing"}, {"GET", "broken"}}) {
+		t.Error(asked)
+	}
+}
+
 func TestMemoryGuardEncodesAsGoRedisDoes(t *testing.T) {
 	locks := redislock.NewMemoryLocks()
 	mutex := locks.Mutex("k")
@@ -147,12 +174,5 @@ func TestLoss(t *testing.T) {
 }
 
 func TestTheTestInTheReadmeIsInThisFile(t *testing.T) {
-	page, err := os.ReadFile("README.md")
-	check(t, err)
-	source, err := os.ReadFile("memory_test.go")
-	check(t, err)
-	_, section, _ := strings.Cut(string(page), "## Test your code")
-	if example := strings.Split(section, "```")[1]; !strings.Contains(string(source), strings.TrimPrefix(example, "go")) {
-		t.Error(example)
-	}
+	expectExample(t, "## Test your code", "memory_test.go")
 }
