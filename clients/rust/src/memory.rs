@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::memory_server::Server;
+use redis::Value;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -23,13 +24,30 @@ impl MemoryLocks {
         Self { client: Client::in_memory(&server), server }
     }
 
+    /// Chooses the replies of [`Hold::guard`](crate::Hold::guard), in place of `OK`. The function
+    /// gets the words of each allowed command, as in [`MemoryLocks::writes`].
+    ///
+    /// ```
+    /// use redis_lock_client::{MemoryLocks, redis::Value};
+    ///
+    /// let locks = MemoryLocks::new().guard_reply(|words| match words[0].as_str() {
+    ///     "GET" => Value::Nil,
+    ///     _ => Value::Okay,
+    /// });
+    /// ```
+    #[must_use]
+    pub fn guard_reply(self, reply: impl Fn(&[String]) -> Value + Send + Sync + 'static) -> Self {
+        self.server.set_guard_reply(Arc::new(reply));
+        self
+    }
+
     /// Returns a client for these locks.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
 
-    /// Returns the commands that [`Hold::guard`](crate::Hold::guard) has allowed. They do not run,
-    /// and their reply is `OK`.
+    /// Returns the commands that [`Hold::guard`](crate::Hold::guard) has allowed, including reads.
+    /// They do not run.
     pub fn writes(&self) -> Vec<Vec<String>> {
         self.server.writes()
     }

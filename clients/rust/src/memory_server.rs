@@ -15,6 +15,9 @@ pub(crate) trait Holder: Send + Sync {
     fn lose(&self, token: i64);
 }
 
+/// Chooses the reply to the words of a guarded command.
+type GuardReply = Arc<dyn Fn(&[String]) -> Value + Send + Sync>;
+
 /// A hold, or a position in the queue if it has no token.
 struct Entry {
     keys: Vec<Vec<u8>>,
@@ -38,6 +41,7 @@ struct State {
     entries: Vec<Entry>,
     last_token: i64,
     writes: Vec<Vec<String>>,
+    guard_reply: Option<GuardReply>,
     requests: Vec<Weak<dyn Holder>>,
 }
 
@@ -50,14 +54,6 @@ impl State {
             limit = limit.min(entry.limit);
             (earlier < limit).then_some(entry)
         })
-    }
-
-    fn guard(&mut self, key: &[u8], token: i64, write: &[Vec<u8>]) -> Result<Value, Error> {
-        if !self.entries.iter().any(|entry| entry.token == Some(token) && entry.has(key)) {
-            return Err(Error::new(ErrorKind::Lost, "STALE the token is not live"));
-        }
-        self.writes.push(write.iter().map(|word| String::from_utf8_lossy(word).into()).collect());
-        Ok(Value::Okay)
     }
 }
 
@@ -74,6 +70,10 @@ impl Server {
 
     pub fn writes(&self) -> Vec<Vec<String>> {
         self.state().writes.clone()
+    }
+
+    pub fn set_guard_reply(&self, reply: GuardReply) {
+        self.state().guard_reply = Some(reply);
     }
 
     /// Ends all holds of a key, and tells their holders. Returns whether there were any.
@@ -100,10 +100,10 @@ impl Server {
     pub fn execute(self: &Arc<Self>, command: &Cmd) -> Result<Value, Error> {
         let words: Vec<_> = command.args_iter().map(bytes).collect();
         let name = &words[0];
-        let mut state = self.state();
         if name == b"LOCK.GUARD" {
-            return state.guard(&words[1], number(&words[2]), &words[3..]);
+            return self.guard(&words[1], number(&words[2]), &words[3..]);
         }
+        let mut state = self.state();
         let (keys, rest) = match name.starts_with(b"LOCK.M") {
             true => words[2..].split_at(number(&words[1])),
             false => words[1..].split_at(1),
@@ -149,6 +149,19 @@ impl Server {
             (None, None) => {}
         }
         Ok(token.map_or(Value::Nil, Value::Int))
+    }
+
+    fn guard(&self, key: &[u8], token: i64, command: &[Vec<u8>]) -> Result<Value, Error> {
+        let mut state = self.state();
+        if !state.entries.iter().any(|entry| entry.token == Some(token) && entry.has(key)) {
+            return Err(Error::new(ErrorKind::Lost, "STALE the token is not live"));
+        }
+        let words = Vec::from_iter(command.iter().map(|word| String::from_utf8_lossy(word).into()));
+        state.writes.push(words.clone());
+        let Some(reply) = state.guard_reply.clone() else { return Ok(Value::Okay) };
+        // The test's function may use the locks.
+        drop(state);
+        reply(&words).extract_error().map_err(|error| Error::from_redis("MemoryLocks", error))
     }
 
     fn lease(self: &Arc<Self>, hold: &mut Entry, until: BootTime) {

@@ -12,6 +12,7 @@ fn work_on_this_thread_keeps_the_lock_and_learns_of_its_loss() {
     let lock = seat(server.port()).ttl(SHORT);
     let work = |hold: &Hold| {
         expect_extension(hold);
+        assert_eq!(hold.guard_blocking::<Option<i64>>(cmd("GET").arg("count"))?, None);
         hold.guard_blocking::<i64>(cmd("INCR").arg("count"))
     };
     assert_eq!(lock.run_blocking(work).expect("the lock is held"), 1);

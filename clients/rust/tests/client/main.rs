@@ -14,6 +14,7 @@ mod memory;
 mod nested;
 mod nodes;
 mod quorum;
+mod reading;
 mod releasing;
 mod sentinel;
 mod slowness;

@@ -2,7 +2,9 @@
 //! list.
 
 use super::{LONG, SECOND, WAIT, kind_of};
+use redis::Value;
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Lock, MemoryLocks};
+use std::sync::{Arc, Weak};
 use tokio::time::{Instant, timeout};
 
 async fn take(lock: Lock) -> Guard {
@@ -84,6 +86,31 @@ async fn guard_records_writes_until_the_loss() {
     locks.lose("k");
     assert_eq!(kind_of(hold.guard::<()>(&redis::Cmd::del("n")).await), Some(ErrorKind::Lost));
     assert_eq!(locks.writes(), [["SET", "n", "1"]]);
+}
+
+#[tokio::test]
+async fn guard_gives_the_chosen_reply_until_the_loss() {
+    let locks = Arc::new_cyclic(|locks: &Weak<MemoryLocks>| {
+        let locks = Weak::clone(locks);
+        MemoryLocks::new().guard_reply(move |words| {
+            // This would hang under the mutex.
+            let writes = locks.upgrade().expect("the locks").writes();
+            assert_eq!(writes.last().expect("this command"), words);
+            match words[1].as_str() {
+                "number" => Value::Int(41),
+                "missing" => Value::Nil,
+                "busy" => redis::parse_redis_value(b"-BUSY a script runs\r\n").expect("an error"),
+                other => panic!("a reply for {other}"),
+            }
+        })
+    });
+    let hold = take(locks.lock("k")).await;
+    let get = async |key: &str| hold.guard::<Option<i64>>(&redis::Cmd::get(key)).await;
+    assert_eq!(get("number").await.expect("a held lock"), Some(41));
+    assert_eq!(get("missing").await.expect("a held lock"), None);
+    assert_eq!(kind_of(get("busy").await), Some(ErrorKind::Unavailable));
+    locks.lose("k");
+    assert_eq!(kind_of(get("late").await), Some(ErrorKind::Lost));
 }
 
 #[tokio::test]
