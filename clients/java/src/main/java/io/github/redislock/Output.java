@@ -7,6 +7,7 @@ import io.lettuce.core.output.CommandOutput;
 import java.nio.ByteBuffer;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Deque;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
@@ -19,13 +20,17 @@ final class Output extends CommandOutput<String, String, Object> {
     /** The lists that still get elements, with the innermost first. */
     private final Deque<List<@Nullable Object>> open = new ArrayDeque<>();
 
-    Output() {
+    /** Whether a string that is not UTF-8 becomes a byte array, instead of a text with replacement characters. */
+    private final boolean keepsBytes;
+
+    Output(boolean keepsBytes) {
         super(StringCodec.UTF8, null);
+        this.keepsBytes = keepsBytes;
     }
 
     @Override
     public void set(@Nullable ByteBuffer bytes) {
-        add(bytes == null ? null : UTF_8.decode(bytes).toString());
+        add(bytes == null ? null : decode(bytes));
     }
 
     @Override
@@ -54,6 +59,13 @@ final class Output extends CommandOutput<String, String, Object> {
     @Override
     public void complete(int depth) {
         while (open.size() > depth) open.pop();
+    }
+
+    private Object decode(ByteBuffer buffer) {
+        byte[] bytes = new byte[buffer.remaining()];
+        buffer.get(bytes);
+        String text = new String(bytes, UTF_8);
+        return keepsBytes && !Arrays.equals(text.getBytes(UTF_8), bytes) ? bytes : text;
     }
 
     @SuppressWarnings("NullAway") // Lettuce has no annotations, and allows null.
