@@ -111,13 +111,14 @@ impl Demo {
         let mut connection = connected?;
         for turn in 0.. {
             let owner = format!("client-{number}:turn-{turn}");
+            let mut token = None;
             if mode == Mode::WithLock {
                 let acquire = ["LOCK.ACQUIRE", LOCK, &owner, &LEASE_MS.to_string(), "BLOCK", "0"];
-                let _token: u64 = command(&acquire).query(&mut connection)?;
+                token = Some(command(&acquire).query(&mut connection)?);
             }
-            let left: u64 = connection.get(COUPONS)?;
+            let left: u64 = guarded(token, "GET").arg(COUPONS).query(&mut connection)?;
             if left > 0 {
-                let _: () = connection.set(COUPONS, left - 1)?;
+                guarded(token, "SET").arg(COUPONS).arg(left - 1).exec(&mut connection)?;
             }
             if mode == Mode::WithLock {
                 let _: u64 = command(&["LOCK.RELEASE", LOCK, &owner]).query(&mut connection)?;
@@ -127,6 +128,14 @@ impl Demo {
             }
         }
         Ok(())
+    }
+}
+
+/// Begins a command that runs only while the token is live, or a plain command without a token.
+fn guarded(token: Option<u64>, name: &str) -> redis::Cmd {
+    match token {
+        Some(token) => command(&["LOCK.GUARD", LOCK, &token.to_string(), name]),
+        None => command(&[name]),
     }
 }
 

@@ -159,30 +159,35 @@ fn try_transfer(
     let to_lock = format!("{to}:lock");
     let options = [owner, &LEASE_MS.to_string(), "BLOCK", &MAX_WAIT_MS.to_string()];
     let mut acquire = |command: &[&str]| {
-        let token: RedisResult<Option<u64>> = call(connection, &[command, &options].concat());
-        token.map(|token| token.is_some()).or_else(is_deadlock)
+        call(connection, &[command, &options].concat()).or_else(no_token_after_deadlock)
     };
-    let is_locked = match mode {
-        Mode::WithoutLocks => true,
+    let token = match mode {
+        Mode::WithoutLocks => return move_coin(connection, &[], &from, &to).map(|()| true),
         Mode::InOneStep => acquire(&["LOCK.MACQUIRE", "2", &from_lock, &to_lock])?,
         Mode::OneByOne | Mode::OneByOneChecked => {
-            acquire(&["LOCK.ACQUIRE", &from_lock])? && acquire(&["LOCK.ACQUIRE", &to_lock])?
+            let first = acquire(&["LOCK.ACQUIRE", &from_lock])?;
+            // The first lease ends first, so its token guards the transfer.
+            if first.is_some() { acquire(&["LOCK.ACQUIRE", &to_lock])?.and(first) } else { None }
         }
     };
-    if is_locked {
-        let (rich, poor): (i64, i64) = connection.mget(&[&from, &to])?;
-        let _: () = connection.mset(&[(&from, rich - 1), (&to, poor + 1)])?;
+    if let Some(token) = token {
+        move_coin(connection, &["LOCK.GUARD", &from_lock, &token.to_string()], &from, &to)?;
     }
-    if mode != Mode::WithoutLocks {
-        let _: u64 = call(connection, &["LOCK.MRELEASE", "2", &from_lock, &to_lock, owner])?;
-    }
-    Ok(is_locked)
+    let _: u64 = call(connection, &["LOCK.MRELEASE", "2", &from_lock, &to_lock, owner])?;
+    Ok(token.is_some())
 }
 
-/// Returns `false` for the error DEADLOCK, so that the client releases its first lock and tries the
+/// Reads and writes both balances. Each command begins with the words of `guard`.
+fn move_coin(connection: &mut Connection, guard: &[&str], from: &str, to: &str) -> RedisResult<()> {
+    let (rich, poor): (i64, i64) = call(connection, &[guard, &["MGET", from, to]].concat())?;
+    let write = ["MSET", from, &(rich - 1).to_string(), to, &(poor + 1).to_string()];
+    call(connection, &[guard, &write].concat())
+}
+
+/// Returns `None` for the error DEADLOCK, so that the client releases its first lock and tries the
 /// transfer again. Returns all other errors.
-fn is_deadlock(error: RedisError) -> RedisResult<bool> {
-    if error.code() == Some("DEADLOCK") { Ok(false) } else { Err(error) }
+fn no_token_after_deadlock(error: RedisError) -> RedisResult<Option<u64>> {
+    if error.code() == Some("DEADLOCK") { Ok(None) } else { Err(error) }
 }
 
 fn account(number: usize) -> String {

@@ -25,13 +25,12 @@ import (
 )
 
 type service struct {
-	redis *redis.Client
 	locks *redislock.Client
 }
 
 func newService(address string) http.Handler {
 	r := redis.NewClient(&redis.Options{Addr: address})
-	s := &service{redis: r, locks: redislock.New(r, redislock.WithWait(5*time.Second))}
+	s := &service{locks: redislock.New(r, redislock.WithWait(5*time.Second))}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /increment", s.increment)
 	return mux
@@ -41,7 +40,7 @@ func (s *service) increment(w http.ResponseWriter, request *http.Request) {
 	var hits int64
 	// When the HTTP client disconnects, the context of its request ends, and the request leaves the wait queue.
 	err := s.locks.Do(request.Context(), "hits:lock", func(ctx context.Context, token int64) error {
-		before, err := s.redis.Get(ctx, "hits").Int64()
+		before, err := s.locks.Guard(ctx, "hits:lock", token, "GET", "hits").Int64()
 		if err != nil && err != redis.Nil {
 			return err
 		}
