@@ -48,7 +48,8 @@ func expectExample(t *testing.T, heading, file string) {
 	source, err := os.ReadFile(file)
 	check(t, err)
 	_, section, _ := strings.Cut(string(page), heading)
-	if example := strings.Split(section, "```")[1]; !strings.Contains(string(source), strings.TrimPrefix(example, "go")) {
+	example := strings.Split(section, "```")[1]
+	if !strings.Contains(string(source), strings.TrimPrefix(example, "go")) {
 		t.Error(example)
 	}
 }

@@ -18,7 +18,8 @@ func TestAGuardedReadHasTheReplyOfAPlainRead(t *testing.T) {
 	t.Parallel()
 	node, _ := startCluster(t)
 	for _, write := range [][]any{
-		{"MSET", "{k}empty", "", "{k}binary", binary, "{k}stale", "-STALE no", "{k}large", strings.Repeat(binary, 1<<18)},
+		{"MSET", "{k}empty", "", "{k}binary", binary, "{k}stale", "-STALE no"},
+		{"SET", "{k}large", strings.Repeat(binary, 1<<18)},
 		{"HSET", "{k}hash", binary, binary, "empty", ""},
 		{"SADD", "{k}set", binary},
 		{"ZADD", "{k}scores", 1.5, "a", "inf", "b"},
@@ -38,7 +39,8 @@ func TestAGuardedReadHasTheReplyOfAPlainRead(t *testing.T) {
 	}
 	for _, protocol := range []int{2, 3} {
 		plain := closing(t, redis.NewClient(&redis.Options{Addr: node.address, Protocol: protocol}))
-		cluster := closing(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.address}, Protocol: protocol}))
+		options := &redis.ClusterOptions{Addrs: []string{node.address}, Protocol: protocol}
+		cluster := closing(t, redis.NewClusterClient(options))
 		for _, client := range []redis.UniversalClient{plain, cluster} {
 			locks := closing(t, redislock.New(client))
 			check(t, locks.Do(t.Context(), "{k}", func(ctx context.Context, token int64) error {
@@ -52,8 +54,9 @@ func TestAGuardedReadHasTheReplyOfAPlainRead(t *testing.T) {
 				if got := guard("GET", "{k}binary").Val(); got != binary {
 					t.Errorf("%q", got)
 				}
-				if got := guard("BITFIELD_RO", "{k}bits", "GET", "i64", 0).Val(); !reflect.DeepEqual(got, []any{int64(math.MaxInt64)}) {
-					t.Error(got)
+				numbers := guard("BITFIELD_RO", "{k}bits", "GET", "i64", 0).Val()
+				if !reflect.DeepEqual(numbers, []any{int64(math.MaxInt64)}) {
+					t.Error(numbers)
 				}
 				return nil
 			}))
