@@ -54,12 +54,11 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if state::is_stopped() {
         return Err(Error::Stopped);
     }
-    let its_args = &all[ARGS_BEFORE + 1..];
-    let first_arg = its_args.first().map(|arg| arg.bytes());
-    let Some(access) = guarded::access_of(command.bytes(), first_arg) else {
+    let words = &all[ARGS_BEFORE..];
+    let Some(access) = guarded::access_of(words.iter().map(|word| word.bytes())) else {
         return Ok(refusal(ctx, command));
     };
-    check_keys(ctx, key, &all[ARGS_BEFORE..], access)?;
+    check_keys(ctx, key, words, access)?;
     let is_live = {
         let at = dispatch::open(ctx, &[key], Access::Read)?.keys[0];
         state::read(|engine| engine.is_live(state::boot_now(), &at, token))
@@ -69,7 +68,7 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         counters::count_stale_guard();
         return Err(Error::Stale(token));
     }
-    ctx.run_for_client(command, its_args, access).map_err(|reason| match reason {
+    ctx.run_for_client(command, &words[1..], access).map_err(|reason| match reason {
         NoReply::NotRun => Error::TryAgain,
         NoReply::WrongType => Error::WrongType,
         NoReply::CannotWait => Error::GuardedCannotWait,

@@ -210,14 +210,16 @@ const READS: &[&str] = &[
     "zunion",
 ];
 
-/// Returns whether a command writes or only reads, or `None` if LOCK.GUARD cannot run it.
-pub fn access_of(name: &[u8], first_arg: Option<&[u8]>) -> Option<Access> {
+/// Returns whether the command with these words writes or only reads. Returns `None` if LOCK.GUARD
+/// cannot run it.
+pub fn access_of<'call>(mut words: impl Iterator<Item = &'call [u8]>) -> Option<Access> {
+    let name = words.next()?;
     if is_listed(WRITES, name) {
         return Some(Access::Write);
     }
     // The other subcommands of MEMORY concern the whole server.
     let is_memory_usage = name.eq_ignore_ascii_case(b"MEMORY")
-        && first_arg.is_some_and(|arg| arg.eq_ignore_ascii_case(b"USAGE"));
+        && words.next().is_some_and(|arg| arg.eq_ignore_ascii_case(b"USAGE"));
     (is_listed(READS, name) || is_memory_usage).then_some(Access::Read)
 }
 
@@ -233,8 +235,9 @@ mod tests {
     #[test]
     fn guarded_commands_are_found_by_binary_search() {
         assert!(WRITES.is_sorted() && READS.is_sorted());
-        assert_eq!(access_of(b"HSET", None), Some(Access::Write));
-        assert_eq!(access_of(b"Get", None), Some(Access::Read));
-        assert_eq!(access_of(b"keys", None), None);
+        let access = |command: &str| access_of(command.split(' ').map(str::as_bytes));
+        assert_eq!(access("HSET k f v"), Some(Access::Write));
+        assert_eq!(access("Get k"), Some(Access::Read));
+        assert_eq!(access("keys k"), None);
     }
 }
