@@ -19,9 +19,14 @@ def report(site: Site, arguments: str = "") -> list[Any]:
     return findings
 
 
+def is_about_newer_server(finding: Any) -> bool:
+    return (finding["level"], finding["check"]) == ("WARN", "version") and "not tested" in finding["text"]
+
+
 def faults(site: Site, arguments: str = "") -> dict[str, Any]:
-    """Returns all that is not PASS, by names such as `WARN timeout`."""
-    return {f"{it['level']} {it['check']}": it for it in report(site, arguments) if it["level"] != "PASS"}
+    """Returns all that is not PASS, by names such as `WARN timeout`. An untested, newer server is no fault."""
+    findings = [it for it in report(site, arguments) if it["level"] != "PASS" and not is_about_newer_server(it)]
+    return {f"{it['level']} {it['check']}": it for it in findings}
 
 
 def mend(site: Site, fault: str, arguments: str = "") -> None:
