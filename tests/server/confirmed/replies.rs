@@ -8,13 +8,20 @@ use std::time::Duration;
 fn a_grant_gets_its_reply_after_a_replica_has_it() {
     let trio = Trio::start();
     let mut master = trio.client(0);
+    // A running replica gets a grant before this test can look. A paused one still reports its
+    // offset, but applies nothing.
+    let mut replicas = [1, 2].map(|replica| trio.client(replica));
+    for replica in &mut replicas {
+        replica.say("CLIENT PAUSE 600000 WRITE");
+    }
+    let mut early = withheld_request(&trio, "LOCK.ACQUIRE early alice 60000");
+    assert_eq!(token_in_time(&mut early), None, "no replica has this grant");
+    let [_, replica] = &mut replicas;
+    replica.say("CLIENT UNPAUSE");
     for number in 0..100 {
         let token = confirmed(&mut master, &format!("LOCK.ACQUIRE k{number} alice 60000"));
-        let has_it = [1, 2].iter().any(|&replica| {
-            let info = trio.client(replica).say(&format!("LOCK.INFO k{number}"));
-            format!("{info:?}").contains(&token.to_string())
-        });
-        assert!(has_it, "no replica has k{number}");
+        let info = replica.say(&format!("LOCK.INFO k{number}"));
+        assert!(format!("{info:?}").contains(&token.to_string()), "no replica has k{number}");
     }
     let repeats = number(&mut master, "redislock_unconfirmed_replies");
     assert_eq!(number(&mut master, "redislock_withheld_replies"), 100 + repeats);
