@@ -62,3 +62,23 @@ def test_too_few_file_descriptors(site: Site) -> None:
     assert done.stdout
     # Each C library has its own words for this error.
     assert any("cannot start the job: " in error and "(os error 24)" in error for error in errors)
+
+
+@pytest.mark.parametrize("header", [b"\x7fELF\2\1\1".ljust(16, b"\0") + b"\2\0\xff\x7f", b"\xcf\xfa\xed\xfe\7\0"])
+@pytest.mark.parametrize("job", ["job", "./job"])
+def test_a_binary_for_another_processor_or_system(site: Site, header: bytes, job: str) -> None:
+    """The first header names a processor that no emulator has. The second one is from macOS."""
+    write_job(site, "")
+    (site.folder / "job").write_bytes(header.ljust(256, b"\0") + b"\n(")
+    error = site.shell(f"{CRON} k -- {job}", 126).stderr
+    assert error == f"redis-lock: cannot run {job}: it is damaged, or is for another processor or system\n"
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_a_script_without_a_first_line_may_end_with_binary_data(site: Site) -> None:
+    write_job(site, 'echo "$1"; exit\n\0\0')
+    assert site.shell("redis-lock run k -- job ran").stdout == "ran\n"
+
+
+def test_a_binary_keeps_its_name_and_dies_of_a_closed_pipe(site: Site) -> None:
+    assert site.shell("redis-lock run k -- sh -c 'echo $0; yes | head -n 1' 2>&1").stdout == "sh\ny\n"

@@ -2,14 +2,18 @@
 
 use crate::failure::{Failure, Result};
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, access};
+use nix::unistd::{AccessFlags, access, execv};
+use signal_hook::consts::SIGPIPE;
+use std::convert::Infallible;
 use std::env;
-use std::ffi::{OsStr, OsString};
+use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
+use std::iter::once;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 pub const CANNOT_START: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -33,14 +37,47 @@ pub fn check(program: &OsStr) -> Result {
 
 /// Replaces this process with the job. Returns only if that fails.
 pub fn exec(program: &OsStr, args: &[OsString]) -> io::Error {
+    // glibc would give a binary that the system refuses to the shell, as if it were a script.
+    if let Ok(Some(file)) = find(program)
+        && is_binary(&file)
+        && let Err(error) = exec_without_shell(&file, program, args)
+        && is_unknown_format(&error)
+    {
+        return error;
+    }
     let error = Command::new(program).args(args).exec();
     // glibc gives a script without `#!` to the shell. A release contains musl, which does not.
-    if error.raw_os_error() == Some(Errno::ENOEXEC as i32)
+    if is_unknown_format(&error)
         && let Ok(Some(script)) = find(program)
     {
         return Command::new("/bin/sh").arg(script).args(args).exec();
     }
     error
+}
+
+/// Only the system can tell whether a binary runs, because it may have an emulator.
+fn exec_without_shell(file: &Path, name: &OsStr, args: &[OsString]) -> io::Result<Infallible> {
+    let c_string = |word: &OsStr| CString::new(word.as_encoded_bytes());
+    let words = once(name).chain(args.iter().map(OsString::as_os_str));
+    let words = words.map(c_string).collect::<std::result::Result<Vec<_>, _>>()?;
+    // Rust ignores SIGPIPE, and the job would inherit that. It does not inherit a handler.
+    signal_hook::flag::register(SIGPIPE, Arc::default())?;
+    Ok(execv(&c_string(file.as_os_str())?, &words)?)
+}
+
+fn is_unknown_format(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::ENOEXEC as i32)
+}
+
+/// A script can end with an archive, so only the first line counts, as in a shell.
+fn is_binary(file: &Path) -> bool {
+    first_line(file).is_some_and(|line| line.contains(&0))
+}
+
+fn first_line(file: &Path) -> Option<Vec<u8>> {
+    let mut start = Vec::new();
+    File::open(file).ok()?.take(MAX_LINE_BYTES).read_to_end(&mut start).ok()?;
+    start.split(|byte| *byte == b'\n').next().map(<[u8]>::to_vec)
 }
 
 /// Explains an error of `exec`, which blames the job for a missing interpreter.
@@ -50,6 +87,9 @@ pub fn explain(program: &OsStr, error: &io::Error) -> Failure {
     }
     if error.kind() == ErrorKind::NotFound && matches!(find(program), Ok(Some(_))) {
         return cannot_run(program, error, "it exists, but its interpreter or loader does not");
+    }
+    if is_unknown_format(error) {
+        return cannot_run(program, error, "it is damaged, or is for another processor or system");
     }
     cannot_run(program, error, &error.to_string())
 }
@@ -72,9 +112,8 @@ fn find(program: &OsStr) -> io::Result<Option<PathBuf>> {
 
 /// Returns the program behind `#!`, and the program that `env` is to start.
 fn interpreters(script: &Path) -> Option<Vec<String>> {
-    let mut start = Vec::new();
-    File::open(script).ok()?.take(MAX_LINE_BYTES).read_to_end(&mut start).ok()?;
-    let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    let line = first_line(script)?;
+    let line = line.strip_prefix(b"#!")?;
     let words = str::from_utf8(line).ok()?.split([' ', '\t']).filter(|word| !word.is_empty());
     match words.collect::<Vec<_>>()[..] {
         [env, name] if env.ends_with("/env") && !name.starts_with('-') && !name.contains('=') => {
