@@ -103,6 +103,8 @@ fn a_replica_says_so_if_its_certificate_is_gone() {
     replica.follow(&mut master);
     assert_says(&replica.server, "answers do not reach the master");
     assert_eq!(replica.admin.texts("CONFIG GET tls-cluster"), ["tls-cluster", "no"]);
+    let log = replica.server.log();
+    assert!(log.contains("'tls-cluster') - Unable to update TLS"), "{log}");
 }
 
 /// The error for an unknown command repeats its arguments.
