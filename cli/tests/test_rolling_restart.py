@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from servers import ROOT, Server, eventually
+from servers import PATIENCE_S, ROOT, Server, eventually
 from site_under_test import Site
 from test_helm_values import Release, locking, server_lines
 
@@ -63,3 +63,25 @@ def test_a_replica_without_the_setting_has_not_recovered(site: Site) -> None:
     rollout = Rollout(site)
     rollout.pods[2].call("CONFIG", "SET", "redislock.confirm-grants", "no")
     eventually("the rule says no", lambda: not rollout.has_settled())
+
+
+def test_a_replica_that_writes_its_first_aof_has_not_recovered(site: Site) -> None:
+    rollout = Rollout(site)
+    master, _, replica = rollout.pods
+    master.call("MSET", *range(2000))
+    rollout.stop(replica)
+    rollout.launch(replica, "appendonly yes", "rdb-key-save-delay 100000")
+    try:
+        eventually("the link is up", lambda: replica.client.info()["master_link_status"] == "up")
+        if not replica.client.info()["aof_rewrite_in_progress"]:
+            pytest.skip("this server begins its AOF with the master's snapshot")
+        # The rest of the rule passes meanwhile.
+        expected = {"redislock_gap_left_ms": 0, "redislock_note_pages": 0, "redislock_one_holder": "ok"}.items()
+        eventually("all is clear", lambda: all(expected <= it.client.info("redislock").items() for it in rollout.pods))
+        assert not rollout.has_settled()
+    finally:
+        replica.call("CONFIG", "SET", "appendonly", "no", "rdb-key-save-delay", 0)  # This ends the slow process.
+    replica.call("CONFIG", "SET", "appendonly", "yes")
+    eventually("the group recovers", rollout.has_settled)
+    replica.process.terminate()
+    assert replica.process.wait(PATIENCE_S) == 0
