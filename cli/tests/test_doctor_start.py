@@ -58,6 +58,8 @@ def restarts(site: Site, *options: str) -> bool:
         (f"# {LINE}", "lacks the module"),
         ("redislock.quarantine no", "needs the module"),
         ("user app on +lock.acquire", "needs the module"),
+        ("role locker ~* +lock.acquire", "needs the module"),
+        (f"{LINE}\nrole locker +lock.aquire", "redis.conf:6"),
     ],
 )
 def test_a_start_that_will_fail(site: Site, lines: str, cause: str) -> None:
@@ -130,6 +132,16 @@ def test_quotes_mean_nothing_in_a_comment_or_an_acl_file(site: Site) -> None:
     users.write_text('user ben on >a"b +lock.aquire\n')
     assert verdict(site)["level"] == "FAIL"
     assert not restarts(site)
+
+
+def test_a_role_in_an_acl_file(site: Site) -> None:
+    """Only Valkey 9.2 and newer have roles, so this test starts no server with the file."""
+    site.use(NO_TITLE)
+    users = site.folder / "users.acl"
+    replace(site, LINE, f"{LINE}\naclfile {users}")
+    for rule, level in ("+lock.acquire", "PASS"), ("+lock.aquire", "FAIL"):
+        users.write_text(f"role locker ~* {rule}\n")
+        assert verdict(site)["level"] == level
 
 
 @pytest.mark.parametrize(("written", "name"), [(r"\a\b\n\r\t", "\a\b\n\r\t"), (r"\x+1", "x+1")], ids=["named", "sign"])
@@ -287,7 +299,8 @@ def test_each_setting_that_a_check_reads_is_compared_with_the_file(site: Site) -
 
     folder = ROOT / "cli/src/doctor"
     checks = [folder / f"{name}.rs" for name in ("settings", "failover", "group", "wait", "facts")]
-    assert settings(*checks) - settings(folder / "saved.rs") == set()
+    # The default of this setting depends on the server's version, so a file without it says nothing.
+    assert settings(*checks) - settings(folder / "saved.rs") <= {"cluster-bus-port-protected-mode"}
 
 
 def test_a_comment_after_a_value(site: Site) -> None:

@@ -65,6 +65,7 @@ def remove(servers: list[Server], find_master: Callable[[], int], restart: Calla
     on_all_keys(master, FILL)
     for server in servers:
         server.call("ACL", "SETUSER", "app", "on", "nopass", "+lock.acquire", "+get", "(+lock.info +lock.fence ~k)")
+        server.call("CONFIG", "REWRITE")
     # Replicas confirm no grant while they catch up with the keys.
     eventually("a lock is granted", lambda: succeeds(master, "LOCK.ACQUIRE", "{b}renamed", "alice", 60000))
     assert master.call("RENAME", "{b}renamed", "{b}dead")
@@ -142,3 +143,11 @@ def test_a_cluster_loses_only_the_module(site: Site) -> None:
         return int(first.call("CLUSTER", "SLOTS")[0][2][1])
 
     remove(servers, find_master, restart)
+
+
+def test_the_rules_of_a_role_are_removed_too(site: Site) -> None:
+    """Only Valkey 9.2 and newer have roles, so this test starts no server with the file."""
+    file = site.server.folder / "redis.conf"
+    file.write_text("role locker ~* +get +lock.acquire\n  USER app on +@redislock +set\n")
+    type_in(site.server, EDIT)
+    assert file.read_text().split() == ["role", "locker", "~*", "+get", "USER", "app", "on", "+set"]

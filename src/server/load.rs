@@ -104,8 +104,8 @@ fn loaded_twice(ctx: Context<'_>, name: &CStr) -> String {
     let file = ctx.server_info(c"server", c"config_file").filter(|file| !file.is_empty());
     let file = file.as_deref().unwrap_or("redis.conf");
     format!(
-        "it is already loaded{from}. Keep only one `loadmodule` line, in {file}, and remove \
-         the others from this file, from included files and from the command line"
+        "it is already loaded{from}. Keep only one `loadmodule` line for it, in {file}, and \
+         remove its others from this file, from included files and from the command line"
     )
 }
 

@@ -26,9 +26,11 @@ impl Line {
         self.name.replace(['-', '_'], "").starts_with("redislock")
     }
 
-    /// Returns those of the module's commands and ACL category that the rules of a user name.
+    /// Returns those of the module's commands and ACL category that the rules of a user or a role
+    /// name. Valkey has roles since 9.2.
     pub fn own_rules(&self) -> Vec<String> {
-        let rules = if self.name == "user" { &self.values[1..] } else { &[] };
+        let has_rules = self.name == "user" || self.name == "role";
+        let rules = if has_rules { &self.values[1..] } else { &[] };
         let name = |rule: &String| {
             let name = rule.trim_matches(['(', ')']).strip_prefix(['+', '-'])?;
             Some(name.split('|').next()?.to_lowercase())

@@ -131,7 +131,8 @@ fn a_server_that_loads_the_module_twice_logs_which_lines_to_remove() {
     assert!(server.start_on_file_or_end().is_some(), "the server runs");
     let log = server.log();
     let conf = conf.display();
-    let reason = format!("loaded from {module}. Keep only one `loadmodule` line, in {conf},");
+    let reason =
+        format!("loaded from {module}. Keep only one `loadmodule` line for it, in {conf},");
     assert!(log.contains(&reason), "{log}");
     fs::write(&included, "").expect("our own file");
     assert_eq!(server.start_on_file_or_end(), None);

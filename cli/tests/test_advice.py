@@ -1,0 +1,110 @@
+"""The advice of the log, of doctor and of the pages, followed literally. The next start loses nothing."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+from doctor_report import NO_TITLE, faults
+from servers import MODULE, ROOT, eventually
+from site_under_test import Site
+from test_doctor_start import LINE, replace
+from test_remove import RETIRE, type_in
+
+BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL)
+[ENABLE_AOF] = [it for it in BLOCKS if "appendonly" in it]
+
+
+class Fragile:
+    """A server with data and a lock. After CONFIG REWRITE, it would not start again."""
+
+    def __init__(self, site: Site, setup: str) -> None:
+        included = site.folder / "more.conf"
+        included.write_text({"option": "", "include": LINE, "user": "user app on nopass +get"}[setup])
+        self.options = ["--loadmodule", MODULE] * (setup == "option")
+        self.server = site.use(NO_TITLE, f"include {included}", module=setup == "user")
+        self.file = self.server.folder / "redis.conf"
+        self.restart()
+        self.server.call("SET", "data", "kept")
+        self.token = self.server.call("LOCK.ACQUIRE", "k", "alice", 600_000)
+
+    def restart(self) -> None:
+        self.server.kill()
+        assert self.server.start(*self.options), (self.server.folder / "log").read_text()
+
+    def save(self, advice: str, line: str) -> None:
+        if "CONFIG REWRITE" in advice:
+            self.server.call("CONFIG", "REWRITE")
+        else:
+            assert "redis.conf" in advice
+            self.file.write_text(f"{self.file.read_text()}{line}\n")
+
+    def await_aof(self) -> None:
+        eventually("the AOF is complete", lambda: not self.server.client.info()["aof_rewrite_in_progress"])
+
+    def expect_no_loss(self) -> None:
+        self.restart()
+        assert self.server.call("GET", "data") == "kept"
+        assert self.server.call("LOCK.FENCE", "k", self.token) == 1
+
+
+@pytest.fixture(params=["option", "include", "user"])
+def fragile(site: Site, request: pytest.FixtureRequest) -> Fragile:
+    return Fragile(site, request.param)
+
+
+def test_the_warning_of_the_log_about_the_aof(fragile: Fragile) -> None:
+    [advice] = re.findall(r"appendonly is no.*", (fragile.server.folder / "log").read_text())
+    assert "Run CONFIG SET appendonly yes" in advice
+    assert "when the AOF is complete" in advice
+    fragile.server.call("CONFIG", "SET", "appendonly", "yes")
+    fragile.await_aof()
+    fragile.save(advice, "appendonly yes")
+    fragile.expect_no_loss()
+
+
+def test_the_fixes_of_doctor_for_the_aof(site: Site, fragile: Fragile) -> None:
+    fragile.server.call(*faults(site)["WARN appendonly"]["fix"].split())
+    advice = faults(site)["WARN saved"]["fix"]
+    fragile.await_aof()
+    fragile.save(advice, "appendonly yes")
+    assert "WARN saved" not in faults(site)
+    fragile.expect_no_loss()
+    assert "when the AOF is complete" in advice
+
+
+def test_the_commands_that_enable_the_aof(fragile: Fragile) -> None:
+    type_in(fragile.server, ENABLE_AOF)
+    fragile.expect_no_loss()
+
+
+def test_the_commands_that_retire_the_module(fragile: Fragile) -> None:
+    type_in(fragile.server, RETIRE)
+    fragile.restart()
+    assert fragile.server.client.config_get("redislock.retire") == {"redislock.retire": "yes"}
+
+
+@pytest.mark.parametrize("block", [ENABLE_AOF, RETIRE], ids=["aof", "retire"])
+def test_a_setting_that_the_server_refuses_is_not_saved(site: Site, block: str) -> None:
+    server = site.use("user default on nopass ~* +@all -config")
+    before = (server.folder / "redis.conf").read_text()
+    block = block.replace("redis-cli", f"redis-cli -p {server.port}").replace("/etc/redis", str(server.folder))
+    stubs = 'sudo() { "$@"; }; sleep() { exit; }'
+    subprocess.run(["bash", "-c", f"{stubs}\n{block}"], capture_output=True, timeout=120)
+    assert (server.folder / "redis.conf").read_text() == before
+
+
+def test_doctor_asks_for_no_second_line_while_the_module_awaits_the_restart(site: Site) -> None:
+    site.use(NO_TITLE, module=False)
+    replace(site, NO_TITLE, f"{NO_TITLE}\n{LINE}")
+    assert faults(site)["FAIL module"]["fix"] == "install it by the steps of docs/INSTALL.md"
+
+
+def test_the_line_of_doctor_for_a_path_with_a_space(site: Site) -> None:
+    module = shutil.copy(MODULE, site.folder / "a b.so")
+    server = site.use(NO_TITLE, "enable-module-command yes", module=False)
+    server.call("MODULE", "LOAD", str(module))
+    line = faults(site)["FAIL loadmodule"]["fix"].split(": ")[1]
+    replace(site, NO_TITLE, line)
+    server.kill()
+    assert server.start()
