@@ -145,7 +145,7 @@ def rust_options(job: Job) -> list[str]:
     options = ["--edition=2024", f"--out-dir={job.folder}", f"-L{job.folder}", f"-Ldependency={ROOT}/target/debug/deps"]
     for message in map(json.loads, (job.folder / "build.json").read_text().splitlines()):
         name = message.get("target", {}).get("name")
-        if name in {"fastrand", "redis", "redis_lock_client", "tempfile", "tokio"}:
+        if name in {"fastrand", "log", "redis", "redis_lock_client", "tempfile", "tokio"}:
             options.append(f"--extern={name}={message['filenames'][0]}")
     return options
 
