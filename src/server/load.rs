@@ -105,7 +105,7 @@ fn loaded_twice(ctx: Context<'_>, name: &CStr) -> String {
     let file = file.as_deref().unwrap_or("redis.conf");
     format!(
         "it is already loaded{from}. Keep only one `loadmodule` line for it, in {file}, and \
-         remove its others from this file, from included files and from the command line"
+         remove the other ones from this file, from included files and from the command line"
     )
 }
 
