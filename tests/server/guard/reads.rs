@@ -1,7 +1,7 @@
 //! Runs every read that `LOCK.GUARD` allows, on keys of every type.
 
 use super::alone_and_beside;
-use super::scan::{KEYS, guarded_in, refill, replies};
+use super::scan::{KEYS, assert_same_replies, guarded_in, refill, replies};
 use crate::support::resp::Wire;
 use crate::support::{Server, Transcript, in_repository};
 use std::collections::BTreeSet;
@@ -81,11 +81,7 @@ fn compare(protocol: u8) {
             let alone = calls_of(&command, &[&KEYS[..], &["array"]].concat());
             let expected = replies(&mut wire, &alone);
             let seen = replies(&mut wire, &with_prefix(&format!("LOCK.GUARD k {token}"), &alone));
-            for (call, (expected, seen)) in alone.iter().zip(expected.iter().zip(&seen)) {
-                let shown = seen.escape_ascii();
-                let right = expected.escape_ascii();
-                assert!(seen == expected, "{call}: {shown} and not {right}");
-            }
+            assert_same_replies(&alone, &expected, &seen);
             let has_worked = expected.iter().any(|reply| reply[0] != b'-');
             assert!(has_worked, "no arguments suit {command}");
         }

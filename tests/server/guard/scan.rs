@@ -185,6 +185,14 @@ pub fn replies(wire: &mut Wire, calls: &[String]) -> Vec<Vec<u8>> {
     replies
 }
 
+pub fn assert_same_replies(calls: &[String], expected: &[Vec<u8>], seen: &[Vec<u8>]) {
+    for (call, (expected, seen)) in calls.iter().zip(expected.iter().zip(seen)) {
+        let shown = seen.escape_ascii();
+        let right = expected.escape_ascii();
+        assert!(seen == expected, "{call}: {shown} and not {right}");
+    }
+}
+
 /// Compares one server that runs plain writes with two servers that run guarded writes. The last
 /// server has the neighbour. `reads.rs` compares the reads.
 fn compare(protocol: u8) {
@@ -208,11 +216,7 @@ fn compare(protocol: u8) {
             let guarded: Vec<String> =
                 alone.iter().map(|call| format!("LOCK.GUARD k {token} {call}")).collect();
             let seen = replies(wire, &guarded);
-            for (call, (expected, seen)) in alone.iter().zip(expected.iter().zip(&seen)) {
-                let shown = seen.escape_ascii();
-                let right = expected.escape_ascii();
-                assert!(seen == expected, "{call}: {shown} and not {right}");
-            }
+            assert_same_replies(&alone, &expected, &seen);
         }
         let has_worked = expected.iter().any(|reply| reply[0] != b'-');
         assert!(has_worked, "no arguments suit {command}");
