@@ -16,7 +16,7 @@ BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/INSTALL.md").read_text(), 
 
 
 class Fragile:
-    """A server with data and a lock. After CONFIG REWRITE, it would not start again."""
+    """A server with data and a lock. After CONFIG REWRITE, it would not start. Its file lacks the last newline."""
 
     def __init__(self, site: Site, setup: str) -> None:
         included = site.folder / "more.conf"
@@ -24,6 +24,7 @@ class Fragile:
         self.options = ["--loadmodule", MODULE] * (setup == "option")
         self.server = site.use(NO_TITLE, f"include {included}", module=setup == "user")
         self.file = self.server.folder / "redis.conf"
+        self.file.write_text(self.file.read_text().rstrip())
         self.restart()
         self.server.call("SET", "data", "kept")
         self.token = self.server.call("LOCK.ACQUIRE", "k", "alice", 600_000)
@@ -37,7 +38,7 @@ class Fragile:
             self.server.call("CONFIG", "REWRITE")
         else:
             assert "redis.conf" in advice
-            self.file.write_text(f"{self.file.read_text()}{line}\n")
+            self.file.write_text(f"{self.file.read_text()}\n{line}\n")
 
     def await_aof(self) -> None:
         eventually("the AOF is complete", lambda: not self.server.client.info()["aof_rewrite_in_progress"])
@@ -71,6 +72,20 @@ def test_the_fixes_of_doctor_for_the_aof(site: Site, fragile: Fragile) -> None:
     assert "WARN saved" not in faults(site)
     fragile.expect_no_loss()
     assert "when the AOF is complete" in advice
+
+
+def test_the_fix_of_doctor_awaits_an_aof_that_a_snapshot_delays(site: Site) -> None:
+    server = site.use(NO_TITLE, "rdb-key-save-delay 500000")
+    server.call("SET", "data", "kept")
+    replace(site, LINE, f"{LINE}\nappendonly yes")
+    command, condition = faults(site)["FAIL saved"]["fix"].split(", and wait until ")
+    server.call("BGSAVE")
+    server.call(*command.split())
+    fields = re.findall(r"aof_\w+", condition)
+    eventually(condition, lambda: not any(map(server.client.info().get, fields)))
+    server.kill()
+    assert server.start()
+    assert server.call("GET", "data") == "kept"
 
 
 def test_the_commands_that_enable_the_aof(fragile: Fragile) -> None:

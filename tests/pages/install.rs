@@ -81,7 +81,8 @@ fn the_commands_that_install_can_be_repeated() {
     for script in scripts {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("redis.conf");
-        fs::write(&file, "# loadmodule /path/to/my_module.so\n").expect("our own file");
+        // An editor can leave out the last newline.
+        fs::write(&file, "# loadmodule /path/to/my_module.so").expect("our own file");
         for _ in 0..2 {
             run_on_copy(script, folder.path());
             let text = fs::read_to_string(&file).expect("text");
