@@ -84,6 +84,8 @@ fn refusal(ctx: Context<'_>, command: Name<'_>) -> Reply {
         "this server has no such command"
     } else if has("blocking") {
         "this command can block"
+    } else if has("module") && has("readonly") {
+        "this command belongs to a module, so use a script with LOCK.FENCE"
     } else if has("module") {
         "this command belongs to a module"
     } else if has("readonly") && !has("noscript") {

@@ -19,7 +19,7 @@ fn a_refusal_says_why_the_command_does_not_run() {
         for (command, reason) in [
             ("KEYS *", "this command names no key, or is newer than the module"),
             ("SCAN 0", "this command names no key, or is newer than the module"),
-            ("LOCK.INFO k", "this command belongs to a module"),
+            ("LOCK.INFO k", "this command belongs to a module, so use a script with LOCK.FENCE"),
             ("BLPOP list 0", "this command can block"),
             ("XREAD BLOCK 0 STREAMS stream $", "this command can block"),
             ("LOCK.RELEASE k alice", "this command belongs to a module"),
