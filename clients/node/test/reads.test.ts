@@ -86,6 +86,8 @@ suite('guarded reads', {
       await redis.flushall();
       await using hold = await holdWithData(await locksWith(scene, port, protocol));
       await expectReplies(hold, REPLIES);
+      const scores = (await read(hold, 'ZRANGE {k}scores 0 -1 WITHSCORES')) as unknown[];
+      assert.deepEqual(scores.map(String), protocol === 3 ? ['a,1.5'] : ['a', '1.5']);
       const info = await read(hold, 'XINFO STREAM {k}stream FULL');
       if (scene.library === 'node-redis' && protocol === 3) {
         await expectReplies(hold, { 'HGETALL {k}hash': { field: 'value' }, 'ZSCORE {k}scores a': 1.5 });
