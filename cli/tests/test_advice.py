@@ -88,6 +88,20 @@ def test_the_fix_of_doctor_awaits_an_aof_that_a_snapshot_delays(site: Site) -> N
     assert server.call("GET", "data") == "kept"
 
 
+def test_the_lines_of_doctor_for_changed_settings(site: Site) -> None:
+    old_lines = [f"replicaof 127.0.0.1 {site.add().port}", "save 60 1", "timeout 9"]
+    server = site.use(NO_TITLE, *old_lines)
+    server.call("REPLICAOF", "NO", "ONE")
+    server.call("CONFIG", "SET", "save", "", "timeout", 0, "masterauth", "secret")
+    lines = faults(site)["WARN saved"]["fix"].split(": ")[1].split("; ")
+    assert lines == ["masterauth PASSWORD", "replicaof no one", "save ''", "timeout 0"]
+    replace(site, "\n".join(old_lines), "\n".join(lines).replace("PASSWORD", "secret"))
+    assert "WARN saved" not in faults(site)
+    server.kill()
+    assert server.start()
+    assert server.client.info()["role"] == "master"
+
+
 def test_the_commands_that_enable_the_aof(fragile: Fragile) -> None:
     type_in(fragile.server, ENABLE_AOF)
     fragile.expect_no_loss()

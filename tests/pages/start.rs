@@ -55,6 +55,7 @@ fn the_server_logs_the_messages_that_install_explains() {
     let load = format!("loadmodule {}", module().display());
     let logs = [
         log_with(&[&load, &load]),
+        log_with(&["user app on", "user app on"]),
         log_with(&[&load, "redislock.max-ttl 1000"]),
         log_with(&[&load, "redislock.max-ttl-ms 0"]),
         log_with(&[&format!("{load} quarantine yes")]),
