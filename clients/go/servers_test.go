@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -40,13 +41,22 @@ func startServer(t *testing.T, args ...string) *server {
 	return startProcess(t, append([]string{"--save", "", "--loadmodule", module}, args...)...)
 }
 
+var (
+	firstPort = rand.Int32N(2000)
+	usedPorts atomic.Int32
+)
+
+// nextPort counts up, so that no test gets the port of a server that restarts. The ports lie above those of the other
+// test programs, and below the ephemeral ones.
+func nextPort() string {
+	return fmt.Sprint(30600 + (firstPort+usedPorts.Add(1))%2000)
+}
+
 // startProcess starts a server with the given arguments on a free port, and stops it after the test.
 func startProcess(t *testing.T, args ...string) *server {
 	t.Helper()
 	for range 10 {
-		// A cluster node also listens on port + 10000, which must be below the ephemeral port range.
-		// The nodes of the harness use the ports from 17000 on.
-		port := fmt.Sprint(12000 + rand.IntN(5000))
+		port := nextPort()
 		s := &server{address: "127.0.0.1:" + port}
 		s.args = append(args, "--port", port, "--bind", "127.0.0.1", "--dir", t.TempDir())
 		s.Client = redis.NewClient(&redis.Options{Addr: s.address})
@@ -97,7 +107,7 @@ func protectsClusterBus(t *testing.T) bool {
 
 // startCluster starts a cluster with one node.
 func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
-	args := []string{"--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1"}
+	args := []string{"--cluster-enabled", "yes", "--cluster-port", nextPort(), "--cluster-announce-ip", "127.0.0.1"}
 	if protectsClusterBus(t) {
 		args = append(args, "--cluster-bus-port-protected-mode", "no")
 	}
