@@ -54,7 +54,9 @@ first `error` goes to stderr.
 
 A call uses the package's usual form, in which it releases the lock after the work. The work sleeps for `work=`, and
 ends early if the lock is lost. With `cancel=MS`, the call is cancelled after exactly that time. Work that has begun may
-ignore this. A call prints the following lines. TIME is the system's clock, in whole milliseconds since 1970.
+ignore this. With `busy_before=MS`, the caller first blocks its event loop for that time. With `busy=MS`, the work does.
+A worker without an event loop ignores both. A call prints the following lines. TIME is the system's clock, in whole
+milliseconds since 1970.
 
     call N TIME asks            just before it calls the package
     call N TIME held TOKEN      as the first step of the work

@@ -44,7 +44,16 @@ def test_storm(scene: Scene, seed: int) -> None:
     storm = Storm(scene, seed)
     try:
         storm.run()
-        checks = check_rest, check_holders, check_time, check_work, check_releases, check_control, check_access
+        checks = (
+            check_rest,
+            check_holders,
+            check_time,
+            check_work,
+            check_releases,
+            check_control,
+            check_calm,
+            check_access,
+        )
         findings = {check: list(check(storm)) for check in checks}
     finally:
         write_history(storm)
@@ -185,6 +194,14 @@ def check_control(storm: Storm) -> Iterator[str]:
             yield f"Control: something else than a cancellation has ended {call}"
         if call.key.startswith(PRIVATE) and call.outcome.startswith("taken"):
             yield f"Control: nobody else has held the lock of {call}"
+
+
+def check_calm(storm: Storm) -> Iterator[str]:
+    """A short lease can be lost on a busy machine, but nothing else may fail before the first fault."""
+    for call in storm.crowd.calls:
+        is_expected = call.outcome.split()[0] in ("ok", "taken", "cancelled", "lost")
+        if call.times["result"] < storm.phases[0].start and not is_expected:
+            yield f"Time: without a fault, {call} has failed"
 
 
 def check_access(storm: Storm) -> Iterator[str]:

@@ -49,12 +49,18 @@ async function crowd(locks: Locks, { callers, turns = '1', key = '', log, cancel
   console.log('crowd', Object.entries(counts).map((entry) => entry.join('=')).join(' '));
 }
 
+function blockLoop(ms?: string): void {
+  if (ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(ms));
+}
+
 async function call(locks: Locks, fields: Fields): Promise<void> {
   const say = (text: string) => console.log(`call ${fields.id} ${Date.now()} ${text}`);
+  blockLoop(fields.busy_before);
   const signal = fields.cancel ? AbortSignal.timeout(Number(fields.cancel)) : undefined;
   say('asks');
   const result = locks.using(keysOf(fields), { ...optionsOf(fields), signal }, async (signal, token) => {
     say(`held ${token}`);
+    blockLoop(fields.busy);
     await sleep(number(fields.work), undefined, { signal }).catch(ignore);
     say('done');
   });

@@ -183,8 +183,14 @@ def call(locks: Locks, words: list[str]) -> None:
         tell(given, "result", "ok")
 
 
+def block_loop(milliseconds: str | None) -> None:
+    if milliseconds:
+        time.sleep(int(milliseconds) / 1000)
+
+
 async def call_async(locks: AsyncLocks, words: list[str]) -> None:
     given = dict(word.split("=") for word in words)
+    block_loop(given.get("busy_before"))
     tell(given, "asks")
     if "cancel" in given and (task := asyncio.current_task()):
         task.get_loop().call_later(int(given["cancel"]) / 1000, task.cancel)
@@ -192,6 +198,7 @@ async def call_async(locks: AsyncLocks, words: list[str]) -> None:
         async with request(locks.lock, words) as hold:
             tell(given, "held", hold.token)
             try:
+                block_loop(given.get("busy"))
                 await asyncio.sleep(int(given["work"]) / 1000)
             finally:
                 tell(given, "done")

@@ -106,10 +106,12 @@ async fn call(locks: Client, line: String) {
     let work = async |hold: Hold| {
         report(id, &format!("held {}", hold.token()));
         let _reporter = DoneReporter(id);
+        std::thread::sleep(time("busy").unwrap_or_default());
         tokio::time::sleep(time("work").unwrap_or_default()).await;
         Ok(())
     };
     let lock = with_options(locks.locks(keys(&line)), &line);
+    std::thread::sleep(time("busy_before").unwrap_or_default());
     report(id, "asks");
     let result =
         tokio::time::timeout(time("cancel").unwrap_or(Duration::MAX), lock.run(work)).await;

@@ -1,0 +1,247 @@
+"""A busy process is not a silent server. On healthy servers, each wait gets a grant or *taken*, however long it queues.
+
+Distant replicas give a process a low ceiling, so a backlog needs little CPU time.
+"""
+
+import os
+import random
+import signal
+import time
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TypeVar
+
+import pytest
+from crowd import GRACE_S, Call, Crowd
+from processes import Process
+from scene import LONG, POSITIONS, Scene, expect_crowd, start_crowd
+from servers import PATIENCE_S, eventually
+from setups import CONNECT_TIMEOUT_MS, Sentinel
+
+T = TypeVar("T")
+SHORT_WAITS = 0, 200, 1000
+# At this round trip to the replicas, the ceiling of a process is between 40 and 100 locks a second.
+ROUND_TRIP_S = 0.2
+# This many callers keep all connections of a process busy.
+FEW = 50
+# A process that is blocked for this long is past the end of each short wait.
+BLOCKED_MS = 5500
+
+
+def sample(*values: T) -> list[T]:
+    """With SAMPLE, returns only one of the values."""
+    return [random.Random(os.environ["ROTATION"]).choice(values)] if os.environ.get("SAMPLE") else list(values)
+
+
+def distance_replicas(scene: Scene, round_trip_s: float) -> None:
+    assert isinstance(scene.setup, Sentinel)
+    scene.setup.distance_replicas(round_trip_s)
+
+
+def connected_crowd(*workers: Process) -> Crowd:
+    """The first opening has a longer limit, which would hide a fault."""
+    crowd = Crowd(*workers)
+    for worker in workers:
+        for _ in range(3):  # Some packages send their first commands in another way.
+            crowd.expect("result", call_free_key(crowd, worker))
+            crowd.pause(0.2)
+    return crowd
+
+
+def call_free_key(crowd: Crowd, worker: Process, **options: int) -> Call:
+    return crowd.call(worker, f"key:{len(crowd.calls)}", **{"ttl": LONG, **options})
+
+
+def expect_outcome(outcome: str, calls: Iterable[Call]) -> None:
+    outcomes = Counter(call.outcome for call in calls)
+    wrong = sum(count for text, count in outcomes.items() if not text.startswith(outcome))
+    assert not wrong, f"{wrong} of {outcomes.total()} calls are not `{outcome}`: {outcomes.most_common(3)}"
+
+
+def loop(crowd: Crowd, callers: dict[Process, int], length_s: float, **options: int) -> None:
+    """Each caller requests one free key after another."""
+    end = time.time() + length_s
+    latest = [call_free_key(crowd, worker, **options) for worker, count in callers.items() for _ in range(count)]
+    while time.time() < end:
+        crowd.tick()
+        latest = [call_free_key(crowd, call.worker, **options) if call.outcome else call for call in latest]
+
+
+def count_grants(crowd: Crowd, worker: Process, start: float, end: float) -> int:
+    return sum(call.worker is worker and start <= call.times.get("held", 0) < end for call in crowd.calls)
+
+
+@pytest.mark.setups("single")
+def test_opening_after_a_rest(scene: Scene) -> None:
+    """Some packages close their connections after a minute. A rare job must not fail because of that."""
+    proxy = scene.setup.reroute()
+    worker = scene.worker(connect_timeout=CONNECT_TIMEOUT_MS)
+    crowd = connected_crowd(worker)
+    waits = [0]  # A package that keeps its connections has one for a single caller.
+    with suppress(AssertionError):
+        eventually("the connections close", lambda: not proxy.working(rb"LOCK\."), 70)
+        waits = list(SHORT_WAITS)
+    proxy.opening_s = 5
+    for wait in waits:
+        call_free_key(crowd, worker, wait=wait)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("sentinel")
+def test_burst_of_short_waits(scene: Scene) -> None:
+    distance_replicas(scene, ROUND_TRIP_S)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    scene.take()
+    free, taken = [], []
+    for number in range(5 * (POSITIONS + 50)):
+        wait = SHORT_WAITS[number % len(SHORT_WAITS)]
+        free.append(call_free_key(crowd, worker, wait=wait))
+        if number % 5 == 0:
+            taken.append(crowd.call(worker, "k", wait=wait))
+    crowd.finish()
+    expect_outcome("ok", free)
+    expect_outcome("taken", taken)
+
+
+@pytest.mark.setups("sentinel")
+def test_burst_of_guarded_writes(scene: Scene) -> None:
+    callers = 200
+    distance_replicas(scene, ROUND_TRIP_S)
+    worker = scene.worker()
+    start_crowd(worker, callers=callers, key="key:#", log="log")
+    expect_crowd(worker, callers, 2 * PATIENCE_S)
+    assert scene.server.call("LLEN", "log") == callers
+
+
+@pytest.mark.setups("sentinel")
+@pytest.mark.parametrize("wait", sample(0, 1000))
+@pytest.mark.urgent
+def test_crowd_that_loops(scene: Scene, wait: int) -> None:
+    """Both crowds run at the same time, so a busy machine delays both."""
+    distance_replicas(scene, ROUND_TRIP_S)
+    small, large = scene.worker(), scene.worker()
+    crowd = connected_crowd(small, large)
+    start = time.time()
+    loop(crowd, {small: FEW, large: 1200}, 15, wait=wait)
+    of_small, of_large = (count_grants(crowd, worker, start + 6, start + 15) for worker in (small, large))
+    assert of_large >= 0.8 * of_small > 0
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("sentinel")
+@pytest.mark.parametrize("ending", sample("wait=0", "wait=1000", "cancel=1000"))
+@pytest.mark.urgent
+def test_steady_traffic_through_a_stall(scene: Scene, ending: str) -> None:
+    stall_s, recovery_s, watch_s = 3, 5, 4
+    name, limit = ending.split("=")
+    distance_replicas(scene, ROUND_TRIP_S / 2)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    start = time.time()
+    loop(crowd, {worker: FEW}, 5)
+    ceiling = count_grants(crowd, worker, start + 2, start + 5) / 3
+    crowd.finish()
+
+    def arrive(length_s: float) -> list[Call]:
+        begin = time.time()
+        calls: list[Call] = []
+        while (passed_s := time.time() - begin) < length_s:
+            while len(calls) < passed_s * ceiling / 2:
+                calls.append(call_free_key(crowd, worker, **{name: int(limit)}))
+            crowd.tick()
+        return calls
+
+    arrive(2)
+    scene.server.freeze()
+    arrive(stall_s)
+    scene.server.thaw()
+    arrive(recovery_s)
+    later = arrive(watch_s)
+    arrive(1)  # The last of those callers must not profit from the end of the traffic.
+    crowd.finish()
+    expect_outcome("ok", (call for call in later if not call.outcome.startswith("cancelled")))
+    prompt = [call for call in later if call.token and call.waited_s < 1 + crowd.time_without_core_s(call)]
+    assert len(prompt) >= 0.8 * len(later) > 0, f"{len(prompt)} of {len(later)} callers have got their lock at once"
+
+
+@pytest.mark.setups("single")
+def test_work_that_blocks_the_event_loop(scene: Scene) -> None:
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    for wait in SHORT_WAITS * 12:
+        call_free_key(crowd, worker, wait=wait, busy=200)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("single")
+@pytest.mark.parametrize("is_sent", [False, True], ids=["before_the_requests", "before_the_replies"])
+def test_blocked_event_loop(scene: Scene, is_sent: bool) -> None:
+    scene.setup.reroute().round_trip_s = 0.4
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    if not is_sent:
+        call_free_key(crowd, worker, busy_before=300)  # The worker then reads all further lines in one turn.
+    for wait in SHORT_WAITS * 4:
+        call_free_key(crowd, worker, wait=wait)
+    if is_sent:
+        crowd.pause(0.1)
+    call_free_key(crowd, worker, wait=0, busy_before=BLOCKED_MS)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("single")
+def test_replies_that_arrive_while_the_process_is_blocked(scene: Scene) -> None:
+    """A garbage collector or a CPU quota can stop all threads. The timers are then due before the replies are read."""
+    scene.setup.reroute().round_trip_s = 0.4
+    worker = scene.worker(connect_timeout=CONNECT_TIMEOUT_MS)
+    crowd = connected_crowd(worker)
+    crowd.expect("asks", *(call_free_key(crowd, worker, wait=wait) for wait in SHORT_WAITS * 4))
+    worker.process.send_signal(signal.SIGSTOP)
+    time.sleep(BLOCKED_MS / 1000)
+    worker.process.send_signal(signal.SIGCONT)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("sentinel")
+@pytest.mark.parametrize("outage", sample("master", "replicas"))
+@pytest.mark.urgent
+def test_backlog_ends_in_an_outage(scene: Scene, outage: str) -> None:
+    """Without replicas, the master still replies, but only with errors that it has withheld for a second."""
+    assert isinstance(scene.setup, Sentinel)
+    distance_replicas(scene, ROUND_TRIP_S)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    calls = [call_free_key(crowd, worker, wait=wait) for wait in SHORT_WAITS * 150]
+    crowd.expect("asks", *calls)
+    crowd.pause(1)
+    for server in [scene.server] if outage == "master" else scene.setup.replicas:
+        server.freeze()
+    frozen_at = time.time()
+    crowd.finish()
+    for call in calls:
+        assert not crowd.is_late(call, max(call.options["wait"] / 1000, frozen_at - call.times["asks"])), call
+
+
+@pytest.mark.setups("single")
+@pytest.mark.urgent
+def test_replies_to_later_commands_prolong_no_wait(scene: Scene) -> None:
+    """Each connection falls silent when it carries one certain key."""
+    proxy = scene.setup.reroute()
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    proxy.silent_after = b"doomed"
+    holder = crowd.call(worker, "k", ttl=600, work=LONG)  # Its extensions keep the master answering.
+    crowd.expect("asks", holder)
+    call = crowd.call(worker, "doomed", wait=0)
+    end = time.time() + 3 * GRACE_S
+    while not call.outcome and time.time() < end:
+        call_free_key(crowd, worker, wait=0)
+        crowd.pause(0.2)
+    assert call.outcome.startswith("error"), call
