@@ -14,6 +14,7 @@ from typing import TypeVar
 
 import pytest
 from crowd import GRACE_S, Call, Crowd
+from network import Network
 from processes import Process
 from scene import LONG, POSITIONS, Scene, expect_crowd, start_crowd
 from servers import PATIENCE_S, eventually
@@ -138,7 +139,8 @@ def test_crowd_that_loops(scene: Scene, wait: int) -> None:
 def test_steady_traffic_through_a_stall(scene: Scene, ending: str) -> None:
     stall_s, recovery_s, watch_s = 3, 5, 4
     name, limit = ending.split("=")
-    distance_replicas(scene, ROUND_TRIP_S / 2)
+    distance_replicas(scene, ROUND_TRIP_S / 4)
+    Network(scene.setup).master.round_trip_s = ROUND_TRIP_S / 4  # A new connection then costs time too.
     worker = scene.worker()
     crowd = connected_crowd(worker)
     start = time.time()
