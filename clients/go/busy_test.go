@@ -1,0 +1,127 @@
+package redislock_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
+)
+
+// together makes all calls at once.
+func together(t *testing.T, calls int, call func(number int) error) {
+	t.Helper()
+	done := make(chan error, calls)
+	for number := range calls {
+		go func() { done <- call(number) }()
+	}
+	for range calls {
+		check(t, <-done)
+	}
+}
+
+// startSentinel starts a sentinel that calls its master "main".
+func startSentinel(t *testing.T, master *server) *server {
+	file := filepath.Join(t.TempDir(), "sentinel.conf")
+	line := "sentinel monitor main " + strings.Replace(master.address, ":", " ", 1) + " 1\n"
+	check(t, os.WriteFile(file, []byte(line), 0o600))
+	return startProcess(t, file, "--sentinel")
+}
+
+func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
+	t.Parallel()
+	const poolSize = 10
+	for _, setup := range []string{"single", "sentinel", "cluster", "first lock", "one connection works"} {
+		t.Run(setup, func(t *testing.T) {
+			t.Parallel()
+			var s *server
+			var count, upTo atomic.Int64
+			options := &redis.UniversalOptions{PoolSize: poolSize, ReadTimeout: time.Hour}
+			options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
+				conn, err := net.Dial(network, address)
+				if err != nil || address != s.address {
+					return conn, err
+				}
+				return muted{conn, count.Add(1), &upTo}, nil
+			}
+			switch setup {
+			case "cluster":
+				s, _ = startCluster(t)
+				options.Addrs = []string{s.address}
+				options.IsClusterMode = true
+			case "sentinel":
+				s = startServer(t)
+				options.Addrs = []string{startSentinel(t, s).address}
+				options.MasterName = "main"
+			default:
+				s = startServer(t)
+				options.Addrs = []string{s.address}
+			}
+			client := closing(t, redis.NewUniversalClient(options))
+			logger, _ := logFile(t)
+			locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(0)))
+			if setup != "first lock" {
+				check(t, locks.Do(t.Context(), "key", nothing))
+			}
+			together(t, poolSize, func(int) error { // This fills the pool.
+				client.BLPop(t.Context(), 2*time.Second, "nothing")
+				return nil
+			})
+			if setup == "one connection works" {
+				check(t, locks.Do(t.Context(), "key", nothing))
+				upTo.Store(count.Load() - 1)
+			} else {
+				time.Sleep(1500 * time.Millisecond) // The package has now been idle for over 3 s.
+				upTo.Store(count.Load())
+			}
+			together(t, 3*poolSize, func(number int) error { return locks.Do(t.Context(), fmt.Sprint(number), nothing) })
+		})
+	}
+}
+
+// distant returns a client whose command takes longer.
+func distant(t *testing.T, options *redis.Options, command string, delay time.Duration) *redis.Client {
+	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return slowed{conn, command, delay}, err
+	}
+	return closing(t, redis.NewClient(options))
+}
+
+type slowed struct {
+	net.Conn
+	command string
+	delay   time.Duration
+}
+
+func (s slowed) Write(data []byte) (int, error) {
+	if strings.Contains(string(data), s.command) {
+		time.Sleep(s.delay)
+	}
+	return s.Conn.Write(data)
+}
+
+func TestGuardedCommandsMayQueueForLongerThanPoolTimeout(t *testing.T) {
+	t.Parallel()
+	options := &redis.Options{Addr: startServer(t).address, PoolSize: 2, PoolTimeout: 2 * time.Second}
+	locks := closing(t, redislock.New(distant(t, options, "LOCK.GUARD", 50*time.Millisecond), longLease))
+	mutex := locks.Mutex("key")
+	work := lock(t, t.Context(), mutex)
+	together(t, 120, func(int) error { return locks.Guard(work, "key", mutex.Token(), "INCR", "count").Err() })
+}
+
+func TestAShortWaitAllowsForSlowGrants(t *testing.T) {
+	t.Parallel()
+	client := distant(t, &redis.Options{Addr: startServer(t).address}, "LOCK.ACQUIRE", 400*time.Millisecond)
+	check(t, client.Ping(t.Context()).Err()) // The time of an opening would hide a fault.
+	locks := closing(t, redislock.New(client, longLease))
+	check(t, locks.Do(t.Context(), "key", nothing))
+	check(t, locks.Do(t.Context(), "key", nothing, redislock.WithWait(time.Millisecond)))
+}
