@@ -38,7 +38,7 @@ func startSentinel(t *testing.T, master *server) *server {
 func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
 	t.Parallel()
 	const poolSize = 10
-	for _, setup := range []string{"single", "sentinel", "cluster", "first lock", "one connection works"} {
+	for _, setup := range []string{"single", "sentinel", "cluster", "first lock", "one connection works", "short waits"} {
 		t.Run(setup, func(t *testing.T) {
 			t.Parallel()
 			var s *server
@@ -66,7 +66,11 @@ func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
 			}
 			client := closing(t, redis.NewUniversalClient(options))
 			logger, _ := logFile(t)
-			locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(0)))
+			wait := time.Duration(0)
+			if setup == "short waits" {
+				wait = time.Millisecond
+			}
+			locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(wait)))
 			if setup != "first lock" {
 				check(t, locks.Do(t.Context(), "key", nothing))
 			}
