@@ -11,6 +11,8 @@ use std::time::Duration;
 /// [`sleep_until`] reads the clock at least twice per second, so that it returns soon after a
 /// suspended machine resumes.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
+/// [`sleep_awake`] takes at least this many steps. A blocked thread can spoil only one at a time.
+const STEPS: u32 = 4;
 
 #[cfg(unix)]
 fn read_clock() -> Duration {
@@ -102,6 +104,35 @@ impl Add<Duration> for BootTime {
 pub(crate) async fn sleep_until(end: BootTime) {
     while !end.is_over() {
         tokio::time::sleep(end.left().min(MAX_SLEEP)).await;
+    }
+}
+
+/// Sleeps until `end`, which may move later meanwhile. Use it to wait for a server.
+///
+/// A blocked thread or a stopped process neither sends nor reads, and its timers may fire before it
+/// has caught up. So a step of this sleep counts only for its planned length.
+pub(crate) async fn sleep_awake(end: impl Fn() -> BootTime) {
+    let mut known_end = end();
+    let mut left = known_end.left();
+    let step = (left / STEPS).clamp(Duration::from_millis(1), MAX_SLEEP);
+    while !left.is_zero() {
+        tokio::time::sleep(step.min(left)).await;
+        left = left.saturating_sub(step);
+        let new_end = end();
+        if new_end > known_end {
+            known_end = new_end;
+            left = new_end.left().max(step * (STEPS - 1));
+        }
+    }
+}
+
+/// Returns `None` if `future` takes longer than `limit`, as [`sleep_awake`] counts it.
+pub(crate) async fn timeout_awake<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
+    let end = BootTime::now() + limit;
+    tokio::select! {
+        biased;
+        output = future => Some(output),
+        () = sleep_awake(|| end) => None,
     }
 }
 

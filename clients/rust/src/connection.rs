@@ -2,7 +2,7 @@
 
 use crate::address::IntoAddress;
 use crate::background::Background;
-use crate::clock::{BootTime, sleep_until};
+use crate::clock::{BootTime, sleep_awake};
 use crate::error::Error;
 use crate::mutex::lock;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
@@ -35,6 +35,8 @@ pub(crate) struct Connection {
     is_broken: watch::Receiver<bool>,
     is_retired: AtomicBool,
     last_reply: Arc<Mutex<BootTime>>,
+    /// When the server has last replied with the error of an outage.
+    last_outage: Mutex<Option<BootTime>>,
     /// Runs while the connection is set aside, and ends with its next reply.
     check: Mutex<Option<Background>>,
 }
@@ -69,6 +71,7 @@ impl Connection {
             is_broken,
             is_retired: false.into(),
             last_reply: Arc::new(Mutex::new(opened)),
+            last_outage: Mutex::new(None),
             check: Mutex::new(None),
         })
     }
@@ -88,7 +91,19 @@ impl Connection {
             Ok(_) => *lock(&self.last_reply) = BootTime::now(),
             Err(_) => self.retire(),
         }
-        reply.and_then(Value::extract_error).map_err(|it| Error::from_redis(&self.address, it))
+        let reply = reply.and_then(Value::extract_error);
+        let reply = reply.map_err(|error| Error::from_redis(&self.address, error));
+        if reply.as_ref().is_err_and(Error::is_of_outage) {
+            *lock(&self.last_outage) = Some(BootTime::now());
+        }
+        reply
+    }
+
+    /// Returns the time of the latest reply, unless an outage has shown since `start`. Refusals of
+    /// cancelled requests then come between its errors, and are no progress either.
+    pub fn last_progress(&self, start: BootTime) -> Option<BootTime> {
+        let is_healthy = *lock(&self.last_outage) < Some(start);
+        is_healthy.then(|| *lock(&self.last_reply))
     }
 
     /// Works like [`Self::send`], but notices the reply even if the caller gives up.
@@ -118,11 +133,8 @@ impl Connection {
     /// Waits until no reply has arrived for `patience`. Replies to other commands count too, because
     /// a long queue is no sign of a dead connection.
     pub async fn silent(&self, patience: Duration) -> Error {
-        let mut end = BootTime::now() + patience;
-        while !end.is_over() {
-            sleep_until(end).await;
-            end = *lock(&self.last_reply) + patience;
-        }
+        let start = BootTime::now();
+        sleep_awake(|| start.max(*lock(&self.last_reply)) + patience).await;
         Error::no_reply(&self.address, patience)
     }
 

@@ -3,7 +3,7 @@
 //! A `Master` owns its connections, and they need this to open. It is a type of its own, so that
 //! their modules need not import `Master` in turn.
 
-use crate::clock::BootTime;
+use crate::clock::{BootTime, sleep_awake};
 use crate::connection::{Connection, MAX_LOOKUP};
 use crate::error::Error;
 use crate::mutex::lock;
@@ -44,6 +44,7 @@ impl Endpoint {
         receive: impl Fn(&[Value]) + Clone + Send + Sync + 'static,
     ) -> Result<Connection, Error> {
         let limit = self.opener.timeout();
+        let end = BootTime::now() + limit;
         let try_once = || self.opener.try_once(&self.server, receive.clone());
         let further = async {
             sleep(MAX_LOOKUP).await;
@@ -60,7 +61,7 @@ impl Endpoint {
             biased;
             opened = try_once() => opened,
             connection = further => Ok(connection),
-            () = sleep(limit) => Err(Error::no_reply(&self.address, limit).while_opening()),
+            () = sleep_awake(|| end) => Err(Error::no_reply(&self.address, limit).while_opening()),
         }
     }
 

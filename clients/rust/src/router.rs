@@ -152,7 +152,7 @@ impl Router {
         }
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
-            (route.on_send)();
+            (route.on_send)(std::sync::Weak::new());
             // A manager need not have a timeout, and does not show whether its connection answers.
             let limit = Duration::from_secs(if route.lane == Lane::Guards { u64::MAX } else { 10 });
             let reply = timeout(limit, command.query_async(&mut manager.clone())).await;
@@ -239,7 +239,7 @@ impl Router {
                 connection = master.connection(&lazy, route).await?;
             }
         }
-        (route.on_send)();
+        (route.on_send)(Arc::downgrade(&connection));
         let sent = BootTime::now();
         let reply = self.exchange(master, &connection, route, command, is_asking).await;
         let value = self.judge(master, &connection, route.lane, reply)?;
