@@ -4,6 +4,8 @@ use super::support::Server;
 use super::{KEY, SHORT, expect_extension, kind_of, seat, until};
 use redis::cmd;
 use redis_lock_client::{Error, ErrorKind, Hold};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
 
 #[test]
 fn work_on_this_thread_keeps_the_lock_and_learns_of_its_loss() {
@@ -22,4 +24,15 @@ fn work_on_this_thread_keeps_the_lock_and_learns_of_its_loss() {
         Ok::<_, Error>(())
     });
     assert_eq!(kind_of(result), Some(ErrorKind::Lost));
+}
+
+/// A panic is the only way in which `run_blocking` drops its guard.
+#[test]
+fn a_try_gets_the_lock_of_work_that_has_panicked() {
+    let server = Server::start();
+    let lock = seat(server.port()).wait(Duration::ZERO);
+    for _ in 0..20 {
+        let panics = |_: &Hold| -> Result<(), Error> { resume_unwind(Box::new(())) };
+        assert!(catch_unwind(AssertUnwindSafe(|| lock.run_blocking(panics))).is_err());
+    }
 }

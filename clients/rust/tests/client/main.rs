@@ -3,9 +3,11 @@
 mod addresses;
 #[cfg(feature = "blocking")]
 mod blocking;
+mod busy;
 mod closing;
 mod cluster;
 mod connections;
+mod dropping;
 mod errors;
 mod losing;
 #[cfg(feature = "connection-manager")]
