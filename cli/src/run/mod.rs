@@ -181,6 +181,18 @@ async fn supervise(
     receipt: PipeWriter,
     out: Output,
 ) -> Result<ExitStatus> {
+    // The lease is extended after a third of the ttl, and the extension may take another third.
+    let ttl = args.ttl.min(args.at_most.unwrap_or(Duration::MAX));
+    let last_grace = args.grace.min(ttl / 3);
+    // A grant that was read late needs an extension first, or the job would be stopped at once.
+    while hold.time_left() < last_grace * 3 / 2 && !hold.has_last_lease() {
+        tokio::select! {
+            biased;
+            signal = signals.next_end() => return Ok(ExitStatus::from_raw(signal as i32)),
+            error = hold.lost() => return Err(error.into()),
+            () = tokio::time::sleep(TICK) => {}
+        }
+    }
     signals.refuse_stops()?;
     let mut children = signal(SignalKind::child())?;
     let variables = [
@@ -188,9 +200,6 @@ async fn supervise(
         ("LOCK_OWNER", hold.owner().to_string()),
         ("LOCK_TOKEN", hold.token().to_string()),
     ];
-    // The lease is extended after a third of the ttl, and the extension may take another third.
-    let ttl = args.ttl.min(args.at_most.unwrap_or(Duration::MAX));
-    let last_grace = args.grace.min(ttl / 3);
     let deadline = now() + hold.time_left();
     let mut job = Job::start(&args.job, variables, deadline, args.grace, last_grace, receipt, out)
         .map_err(cannot_start)?;
