@@ -99,11 +99,15 @@ impl Connection {
         reply
     }
 
+    pub fn last_reply(&self) -> BootTime {
+        *lock(&self.last_reply)
+    }
+
     /// Returns the time of the latest reply, unless an outage has shown since `start`. Refusals of
     /// cancelled requests then come between its errors, and are no progress either.
     pub fn last_progress(&self, start: BootTime) -> Option<BootTime> {
         let is_healthy = *lock(&self.last_outage) < Some(start);
-        is_healthy.then(|| *lock(&self.last_reply))
+        is_healthy.then(|| self.last_reply())
     }
 
     /// Works like [`Self::send`], but notices the reply even if the caller gives up.
@@ -134,7 +138,7 @@ impl Connection {
     /// a long queue is no sign of a dead connection.
     pub async fn silent(&self, patience: Duration) -> Error {
         let start = BootTime::now();
-        sleep_awake(|| start.max(*lock(&self.last_reply)) + patience).await;
+        sleep_awake(|| start.max(self.last_reply()) + patience).await;
         Error::no_reply(&self.address, patience)
     }
 
@@ -170,7 +174,7 @@ impl Connection {
     }
 
     pub fn has_no_reply_for(&self, time: Duration) -> bool {
-        (*lock(&self.last_reply) + time).is_over()
+        (self.last_reply() + time).is_over()
     }
 
     pub fn is_idle(&self) -> bool {

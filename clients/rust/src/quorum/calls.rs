@@ -1,5 +1,6 @@
 //! Sends the commands of a quorum, and collects their replies.
 
+use crate::clock::{BootTime, sleep_until};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::master::{Lane, Master};
@@ -30,18 +31,28 @@ pub(super) async fn connect(node: &Master) -> Result<Arc<Connection>, Error> {
 pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
     let connection = connect(node).await?;
     let dead = async {
-        let silence = connection.silent(MAX_SILENCE).await;
+        silent(&connection).await;
         let _alone = node.probe.lock().await;
         while connection.is_usable() && node.open(|_| {}).await.is_err() {
-            connection.silent(MAX_SILENCE).await;
+            silent(&connection).await;
         }
         connection.retire();
-        silence
+        Error::no_reply(&connection.address, MAX_SILENCE)
     };
     tokio::select! {
         biased;
         reply = connection.send(command, false) => reply,
         silence = dead => Err(silence),
+    }
+}
+
+/// Unlike [`Connection::silent`], this counts blocked time, as the timer of an attempt does. The
+/// short steps of that function would wake a crowd so often that its attempts run out of time.
+async fn silent(connection: &Connection) {
+    let mut end = BootTime::now() + MAX_SILENCE;
+    while !end.is_over() {
+        sleep_until(end).await;
+        end = connection.last_reply() + MAX_SILENCE;
     }
 }
 
