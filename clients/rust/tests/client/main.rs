@@ -3,7 +3,6 @@
 mod addresses;
 #[cfg(feature = "blocking")]
 mod blocking;
-mod busy;
 mod closing;
 mod cluster;
 mod connections;
