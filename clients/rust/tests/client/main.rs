@@ -6,6 +6,7 @@ mod blocking;
 mod closing;
 mod cluster;
 mod connections;
+mod dropping;
 mod errors;
 mod losing;
 #[cfg(feature = "connection-manager")]
