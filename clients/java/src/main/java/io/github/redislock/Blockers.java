@@ -64,7 +64,7 @@ final class Blockers implements Pool.Events {
     boolean send(Connection.Operation request, long blockMs, BiConsumer<Connection, Reply> then) {
         Connection connection = pool.anyFree();
         if (connection == null) return false;
-        var silence = loop.new Timer(connection::setAside);
+        var silence = loop.new ReplyTimer(connection::setAside);
         silence.set(Loop.now() + blockMs + GRACE_MS);
         connection.send(request, reply -> {
             silence.set(Loop.NEVER);
