@@ -22,8 +22,14 @@ final class Proxy implements AutoCloseable {
     /** The next command with this text reaches the server, and its connection then gives no more replies. */
     final AtomicReference<String> fallsSilentAt = new AtomicReference<>();
 
+    /** The next command with this text, and all behind it, reach the server 1.5 s late. */
+    final AtomicReference<String> delays = new AtomicReference<>();
+
     /** Each new connection forwards nothing for this long. */
     volatile int openingMs;
+
+    /** The server's data is delayed by this time for each 64 KiB or less. */
+    volatile int delayMs;
 
     private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
     private final List<Socket> sockets = new CopyOnWriteArrayList<>();
@@ -66,6 +72,9 @@ final class Proxy implements AutoCloseable {
                 if (text != null && new String(buffer, 0, size, ISO_8859_1).contains(text)) {
                     isDoomed.set(losesReplyTo.compareAndSet(text, null));
                 }
+                String slow = delays.get();
+                boolean isSlow = slow != null && new String(buffer, 0, size, ISO_8859_1).contains(slow);
+                if (isSlow && delays.compareAndSet(slow, null)) Loop.await(new CompletableFuture<>(), 1500);
                 boolean forwards = !isDown && !isSilent.get();
                 String last = fallsSilentAt.get();
                 if (last != null && new String(buffer, 0, size, ISO_8859_1).contains(last)) {
@@ -78,6 +87,7 @@ final class Proxy implements AutoCloseable {
         start(() -> {
             byte[] buffer = new byte[65536];
             for (int size; (size = server.getInputStream().read(buffer)) > 0 && !isDoomed.get(); ) {
+                Loop.await(new CompletableFuture<>(), delayMs);
                 if (!isDown && !isSilent.get()) client.getOutputStream().write(buffer, 0, size);
             }
             client.close();
