@@ -46,6 +46,18 @@ class BusyTest extends Scene {
     }
 
     @Test
+    void aReplyBehindALongQueueOfTasksIsRead() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks remote = closeLater(Locks.connect(proxy.uri()));
+        Loop loop = remote.acquire("held", LONG).lease.request.router.loop;
+        proxy.delays.set("LOCK.ACQUIRE");
+        var hold = remote.acquireAsync(List.of("k"), TRY);
+        // The wait's timer fires between these tasks, and the reply arrives during the last one.
+        for (int ms : List.of(1020, 50, 50, 50, 3000)) loop.run(() -> Loop.await(new CompletableFuture<>(), ms));
+        assertTrue(hold.get().isHeld());
+    }
+
+    @Test
     void aTryDoesNotOvertakeASlowRelease() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         Locks remote = closeLater(Locks.connect(proxy.uri()));
@@ -53,7 +65,7 @@ class BusyTest extends Scene {
         proxy.delays.set("LOCK.RELEASE");
         hold.close();
         // These fill the connection of the release, so further requests use another one.
-        for (int number = 0; number < 8; number++) remote.acquireAsync("other" + number);
+        for (int number = 0; number < 8; number++) remote.acquireAsync(List.of("other" + number), TRY);
         assertTrue(remote.acquire("k", TRY).isHeld());
     }
 
