@@ -1,9 +1,11 @@
 """The four kinds of servers on which the scenarios run."""
 
+import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import redis
+from processes import Process
 from proxy import Proxy
 from servers import RESERVED, ROOT, Server, eventually
 from tls import TlsProxy
@@ -77,6 +79,13 @@ class Single:
         self.cleanup.callback(proxy.kill)
         return proxy
 
+    def wire(self, round_trip_s: float) -> int:
+        """Returns a port that leads to the master of `k` with this delay, however busy the harness is."""
+        program = Path(__file__).with_name("wire.py")
+        process = Process([sys.executable, str(program), str(self.server.port), str(round_trip_s)])
+        self.cleanup.callback(process.kill)
+        return int(process.read())
+
     def reroute(self) -> Proxy:
         """Puts a proxy between new workers and the master of `k`."""
         proxy = self.proxy()
@@ -146,15 +155,15 @@ class Sentinel(Single):
         for replica in self.replicas:
             wait_for_link(replica)
 
-    def distance_replicas(self, round_trip_s: float) -> Proxy:
+    def distance_replicas(self, round_trip_s: float) -> None:
+        self.reroute_replicas(self.wire(round_trip_s))
+
+    def reroute_replicas(self, port: int) -> None:
         """Lets the replicas follow through a proxy. A sentinel would undo that, but only after its long period."""
-        proxy = self.proxy()
-        proxy.round_trip_s = round_trip_s
         for replica in self.replicas:
-            replica.call("REPLICAOF", HOST, proxy.port)
+            replica.call("REPLICAOF", HOST, port)
         self.wait_for_replicas()
         self.wait_until_ready()
-        return proxy
 
     def wait_until_ready(self) -> None:
         eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "probe", "harness", 60_000))

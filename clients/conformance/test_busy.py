@@ -14,11 +14,13 @@ from typing import TypeVar
 
 import pytest
 from crowd import GRACE_S, Call, Crowd
-from network import Network
 from processes import Process
-from scene import LONG, POSITIONS, Scene, expect_crowd, start_crowd
+from scene import LONG, POSITIONS, SUBSCRIPTION, Scene, expect_crowd, start_crowd
 from servers import PATIENCE_S, eventually
 from setups import CONNECT_TIMEOUT_MS, Sentinel
+
+# Servers that wait long for a core are not healthy.
+pytestmark = pytest.mark.urgent
 
 T = TypeVar("T")
 SHORT_WAITS = 0, 200, 1000
@@ -38,6 +40,10 @@ def sample(*values: T) -> list[T]:
 def distance_replicas(scene: Scene, round_trip_s: float) -> None:
     assert isinstance(scene.setup, Sentinel)
     scene.setup.distance_replicas(round_trip_s)
+
+
+def distance_master(scene: Scene, round_trip_s: float) -> None:
+    scene.setup.announce(scene.setup.wire(round_trip_s))
 
 
 def connected_crowd(*workers: Process) -> Crowd:
@@ -90,6 +96,20 @@ def test_opening_after_a_rest(scene: Scene) -> None:
     expect_outcome("ok", crowd.calls)
 
 
+@pytest.mark.setups("single")
+def test_short_waits_after_a_proxy_has_forgotten_all_connections(scene: Scene) -> None:
+    proxy = scene.setup.reroute()
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    crowd.expect("result", *(call_free_key(crowd, worker) for _ in range(FEW)))
+    crowd.pause(1)
+    proxy.forget_idle(7, spared=SUBSCRIPTION)
+    for wait in SHORT_WAITS * FEW:
+        call_free_key(crowd, worker, wait=wait)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
 @pytest.mark.setups("sentinel")
 def test_burst_of_short_waits(scene: Scene) -> None:
     distance_replicas(scene, ROUND_TRIP_S)
@@ -119,7 +139,6 @@ def test_burst_of_guarded_writes(scene: Scene) -> None:
 
 @pytest.mark.setups("sentinel")
 @pytest.mark.parametrize("wait", sample(0, 1000))
-@pytest.mark.urgent
 def test_crowd_that_loops(scene: Scene, wait: int) -> None:
     """Both crowds run at the same time, so a busy machine delays both."""
     distance_replicas(scene, ROUND_TRIP_S)
@@ -135,12 +154,11 @@ def test_crowd_that_loops(scene: Scene, wait: int) -> None:
 
 @pytest.mark.setups("sentinel")
 @pytest.mark.parametrize("ending", sample("wait=0", "wait=1000", "cancel=1000"))
-@pytest.mark.urgent
 def test_steady_traffic_through_a_stall(scene: Scene, ending: str) -> None:
     stall_s, recovery_s, watch_s = 3, 5, 4
     name, limit = ending.split("=")
+    distance_master(scene, ROUND_TRIP_S / 4)  # A new connection then costs time too.
     distance_replicas(scene, ROUND_TRIP_S / 4)
-    Network(scene.setup).master.round_trip_s = ROUND_TRIP_S / 4  # A new connection then costs time too.
     worker = scene.worker()
     crowd = connected_crowd(worker)
     start = time.time()
@@ -183,7 +201,7 @@ def test_work_that_blocks_the_event_loop(scene: Scene) -> None:
 @pytest.mark.setups("single")
 @pytest.mark.parametrize("is_sent", [False, True], ids=["before_the_requests", "before_the_replies"])
 def test_blocked_event_loop(scene: Scene, is_sent: bool) -> None:
-    scene.setup.reroute().round_trip_s = 0.4
+    distance_master(scene, 0.4)
     worker = scene.worker()
     crowd = connected_crowd(worker)
     if not is_sent:
@@ -200,7 +218,7 @@ def test_blocked_event_loop(scene: Scene, is_sent: bool) -> None:
 @pytest.mark.setups("single")
 def test_replies_that_arrive_while_the_process_is_blocked(scene: Scene) -> None:
     """A garbage collector or a CPU quota can stop all threads. The timers are then due before the replies are read."""
-    scene.setup.reroute().round_trip_s = 0.4
+    distance_master(scene, 0.4)
     worker = scene.worker(connect_timeout=CONNECT_TIMEOUT_MS)
     crowd = connected_crowd(worker)
     crowd.expect("asks", *(call_free_key(crowd, worker, wait=wait) for wait in SHORT_WAITS * 4))
@@ -213,7 +231,6 @@ def test_replies_that_arrive_while_the_process_is_blocked(scene: Scene) -> None:
 
 @pytest.mark.setups("sentinel")
 @pytest.mark.parametrize("outage", sample("master", "replicas"))
-@pytest.mark.urgent
 def test_backlog_ends_in_an_outage(scene: Scene, outage: str) -> None:
     """Without replicas, the master still replies, but only with errors that it has withheld for a second."""
     assert isinstance(scene.setup, Sentinel)
@@ -232,7 +249,6 @@ def test_backlog_ends_in_an_outage(scene: Scene, outage: str) -> None:
 
 
 @pytest.mark.setups("single")
-@pytest.mark.urgent
 def test_replies_to_later_commands_prolong_no_wait(scene: Scene) -> None:
     """Each connection falls silent when it carries one certain key."""
     proxy = scene.setup.reroute()
