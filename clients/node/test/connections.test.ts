@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
+import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createSentinel } from 'redis';
@@ -177,6 +178,21 @@ suite('Sentinel', {
     await eventually('a lock', () => locks.using('k', () => true).catch(ignore));
   },
 
+  async 'the first lock waits if the client has become ready after new Locks'(scene) {
+    const master = await scene.server();
+    const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const client = new Redis({ name: 'main', sentinels: [{ host, port: sentinel.port }] }).on('error', ignore);
+    scene.cleanups.push(() => client.disconnect());
+    const locks = new Locks(client);
+    const listeners = client.listenerCount('ready');
+    for (let count = 0; count < 20; count++) new Locks(client);
+    assert.equal(client.listenerCount('ready'), listeners);
+    await client.ping();
+    await master.kill();
+    const signal = AbortSignal.timeout(1000);
+    await assert.rejects(locks.acquire('k', { signal }), (error) => error === signal.reason);
+  },
+
   async 'the sentinel has a password of its own, and locks go on without it'(scene) {
     const master = await scene.server('user app on >pw ~* &* +@all');
     const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 1`, 'requirepass other');
@@ -193,6 +209,27 @@ suite('Sentinel', {
 }, ['ioredis']);
 
 suite('Sentinel in trouble', {
+  async 'the first lock waits for the successor of a crashed master'(scene) {
+    const [master, successor] = [await scene.server(), await scene.server()];
+    const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    const { client, close } = await connect(scene.library, { kind: 'sentinel', port: sentinel.port });
+    scene.cleanups.push(close);
+    if (client instanceof Redis) await client.ping();
+    const locks = new Locks(client);
+    await master.kill();
+    const failOver = async () => {
+      await sleep(500);
+      await Promise.all([
+        sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
+        sentinel.redis.call('SENTINEL', 'MONITOR', 'main', host, successor.port, 2),
+      ]);
+    };
+    const [result] = await Promise.all([locks.using('k', { wait: 20_000 }, () => 'done'), failOver()]);
+    assert.equal(result, 'done');
+  },
+});
+
+suite('Sentinel with node-redis', {
   async "the first lock does not wait for the user's client to find a master"(scene) {
     const master = await scene.server('user app on >pw ~* &* +@all');
     const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
@@ -210,22 +247,20 @@ suite('Sentinel in trouble', {
     assert.equal(await locks.using('k', { wait: 10_000 }, () => 'done'), 'done');
   },
 
-  async 'the first lock waits for the successor of a crashed master'(scene) {
-    const [master, successor] = [await scene.server(), await scene.server()];
+  async 'a new Locks shares no loan from a pool of several'(scene) {
+    const master = await scene.server();
     const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
-    const { client, close } = await connect(scene.library, { kind: 'sentinel', port: sentinel.port });
-    scene.cleanups.push(close);
-    const locks = new Locks(client);
-    await master.kill();
-    const failOver = async () => {
-      await sleep(500);
-      await Promise.all([
-        sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
-        sentinel.redis.call('SENTINEL', 'MONITOR', 'main', host, successor.port, 2),
-      ]);
-    };
-    const [result] = await Promise.all([locks.using('k', { wait: 20_000 }, () => 'done'), failOver()]);
-    assert.equal(result, 'done');
+    for (const pool of [{ masterPoolSize: 2 }, { masterPoolSize: 2, reserveClient: true }, { masterPoolSize: 1 }]) {
+      const client = createSentinel({ name: 'main', sentinelRootNodes: [{ host, port: sentinel.port }], ...pool });
+      await client.on('error', ignore).connect();
+      scene.cleanups.push(() => client.destroy());
+      // The loss of connections shows only before node-redis 6.4, so this watches the way of the loan.
+      const use = mock.method(client, 'use');
+      const locks = new Locks(client);
+      await client.get('settings');
+      assert.equal(use.mock.callCount(), pool.masterPoolSize > 1 && !pool.reserveClient ? 1 : 0);
+      await locks.using('k', ignore);
+    }
   },
 
   async 'a Locks that is created without a master leaves the client alone'(scene) {

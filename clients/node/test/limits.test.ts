@@ -1,13 +1,14 @@
 // The limits of clients/README.md where they need several requests or slow openings, which clients/rules lacks.
 
-import { advance, jump } from './fake-clock';
+import { advance, blockThisTurn, jump } from './fake-clock';
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Options } from '../dist';
+import { SILENCE_MS } from '../dist/connection';
 import type { Command, Driver, Transport } from '../dist/drivers/driver';
 import { DriverLocks } from '../dist/locks';
-import { ignore, now, sleep } from '../dist/time';
+import { afterWriting, ignore, now, sleep } from '../dist/time';
 
 process.removeAllListeners('warning');
 
@@ -23,6 +24,8 @@ class Network implements Driver {
   sent: string[] = [];
   open = () => sleep(1);
   beforeReply = () => Promise.resolve();
+  /** As with node-redis, commands leave at the end of the turn. */
+  writesLate = false;
   isClosed = () => false;
 
   duplicate(): Promise<Transport> {
@@ -33,7 +36,9 @@ class Network implements Driver {
       if (connection.isForgotten) return new Promise(ignore);
       connection.commands++;
       this.sent.push(command.join(' '));
-      latest = latest.catch(ignore).then(this.beforeReply).then(() => (command[1] === 'taken' ? null : 1));
+      const written = this.writesLate ? new Promise<void>(afterWriting) : undefined;
+      const turn = latest.catch(ignore).then(() => written);
+      latest = turn.then(this.beforeReply).then(() => (command[1] === 'taken' ? null : 1));
       return latest;
     };
     const open: Transport['open'] = (onBreak) => {
@@ -106,14 +111,56 @@ for (const wait of [0, 200]) {
     assert.equal(network.count(/LOCK/), 0);
   });
 
-  scene(`a backlog neither stretches nor repeats a request (wait ${wait})`, async (network) => {
+  scene(`the opening after a rest gets the connect timeout, once for all callers (wait ${wait})`, async (network) => {
+    await network.outcome(70_000);
+    network.open = () => sleep(5000);
+    assert.equal(await network.outcome(5500, wait), 'ok');
+    await pass(70_000);
+    network.open = () => new Promise(ignore);
+    const first = network.start(1, 'free', { wait });
+    assert.deepEqual([await network.outcome(9000, wait), first], [undefined, []]);
+    assert.deepEqual([await network.outcome(3600, wait), first], ['LockError', ['LockError']]);
+    assert.equal(await network.outcome(3600, wait), 'LockError');
+  });
+
+  scene(`a backlog neither fails nor repeats a request (wait ${wait})`, async (network) => {
     await network.outcome(100);
     network.beforeReply = () => sleep(500);
     const outcomes = network.start(20, 'taken', { wait });
-    await pass(4000);
-    assert.equal(outcomes.length, 20);
-    assert.ok(network.count(/ACQUIRE taken/) <= 22);
+    await pass(30_000);
+    assert.deepEqual(outcomes, Array(20).fill('TakenError'));
+    // A longer wait also has a last request.
+    assert.equal(network.count(/ACQUIRE taken/), wait ? 40 : 20);
   });
+
+  scene(`a backlog of errors prolongs no wait (wait ${wait})`, async (network) => {
+    await network.outcome(100);
+    network.beforeReply = () => sleep(300).then(() => Promise.reject(new Error('BUSY a script is running')));
+    const outcomes = network.start(40, 'taken', { wait });
+    await pass(4000);
+    assert.equal(outcomes.length, 40);
+  });
+
+  scene(`a burst outlasts the opening of further connections (wait ${wait})`, async (network) => {
+    await network.outcome(100);
+    network.open = () => sleep(5000);
+    network.beforeReply = () => sleep(100);
+    const calls = Array.from({ length: 30 }, (_, index) => network.start(1, `free${index}`, { wait }));
+    await pass(10_000);
+    assert.deepEqual(calls.flat(), Array(30).fill('ok'));
+  });
+
+  for (const restMs of [100, 20_000]) {
+    scene(`code that blocks before the write is no silence (wait ${wait}, rest ${restMs})`, async (network) => {
+      await network.outcome(restMs);
+      network.writesLate = true;
+      network.beforeReply = () => sleep(600);
+      const outcomes = network.start(1, 'free', { wait });
+      await blockThisTurn(5000);
+      await pass(3000);
+      assert.deepEqual([outcomes, network.count(/ACQUIRE/)], [['ok'], 2]);
+    });
+  }
 
   scene(`a blocked event loop fails no request (wait ${wait})`, async (network) => {
     await network.useAndBreak();
@@ -134,6 +181,23 @@ scene('an overdue caller awaits no further turn of a busy event loop', async (ne
   jump(3600);
   await pass(0);
   assert.deepEqual(outcomes, ['LockError']);
+});
+
+scene('a waiter whose limit passes in a blocked event loop gets taken', async (network) => {
+  await network.outcome(100);
+  network.beforeReply = () => sleep(600);
+  const outcomes = network.start(1, 'taken', { wait: 1000 });
+  await pass(700);
+  jump(5000);
+  await pass(3000);
+  assert.deepEqual(outcomes, ['TakenError']);
+});
+
+scene('a reply is read if code blocks directly after the timer of its connection', async (network) => {
+  await network.outcome(SILENCE_MS - 100);
+  network.beforeReply = () => sleep(200);
+  void sleep(100).then(() => jump(5000));
+  assert.equal(await network.outcome(6000), 'ok');
 });
 
 scene('a refused connection causes no release', async (network) => {

@@ -125,6 +125,24 @@ suite('tracing', {
     assert.ok(await program.prints(/held[^]*ping[^]*EXTEND b/), program.output);
     assert.doesNotMatch(program.output, /EXTEND a in [^a]|EXTEND b in [^b]|ping undefined in [ab]/);
   },
+
+  async 'only a request that has not ended is an open handle for Jest'(scene) {
+    const program = scene.node(`
+      import { createHook } from 'node:async_hooks';
+      import { setTimeout as sleep } from 'node:timers/promises';
+      const open = new Map();
+      const init = (id, type, _, resource) => type === 'RedisLock' && open.set(id, resource);
+      createHook({ init, destroy: (id) => open.delete(id) }).enable();
+      const { MemoryLocks } = await import('redis-lock-client');
+      const locks = new MemoryLocks();
+      const hold = await locks.acquire('k');
+      await locks.acquire('k', { wait: 0 }).catch(() => {});
+      console.log(await sleep(10).then(() => open.size));
+      await hold.release();
+      console.log(await sleep(10).then(() => open.size));`);
+    assert.equal(await program.ended, 0, program.output);
+    assert.equal(program.output, '1\n0\n');
+  },
 }, ['ioredis']);
 
 suite('nested locks', {

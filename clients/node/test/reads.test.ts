@@ -1,5 +1,8 @@
 // The replies of guarded reads arrive whole.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, createConnection, createServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { type Hold, Locks, LostError, type Write } from 'redis-lock-client';
@@ -123,3 +126,27 @@ suite('guarded reads', {
     for (const name of ['GET', 'getBuffer']) await assert.rejects(locks.guard('k', old, name, 'missing'), LostError);
   },
 });
+
+// node-redis does not show its socket.
+suite('slow links', {
+  async 'a reply that is still arriving is no silence'(scene) {
+    const server = await scene.server();
+    await server.redis.set('large', LARGE);
+    const proxy = createServer((near) => {
+      const far = createConnection(server.port, host);
+      scene.cleanups.push(() => near.destroy(), () => far.destroy());
+      near.on('error', ignore).pipe(far);
+      const forward = async () => {
+        for await (const chunk of far as AsyncIterable<Buffer>) {
+          near.write(chunk);
+          await sleep((5000 * chunk.length) / LARGE.length);
+        }
+      };
+      forward().catch(ignore);
+    });
+    scene.cleanups.push(() => proxy.close());
+    await once(proxy.listen(0, host), 'listening');
+    const locks = await scene.locks({ port: (proxy.address() as AddressInfo).port });
+    assert.ok((await locks.guard('k', await server.take('k'), 'GET', 'large')) === LARGE);
+  },
+}, ['ioredis']);
