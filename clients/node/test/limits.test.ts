@@ -200,6 +200,30 @@ scene('a reply is read if code blocks directly after the timer of its connection
   assert.equal(await network.outcome(6000), 'ok');
 });
 
+scene('a blocked event loop does not put a burst on one connection', async (network) => {
+  await network.outcome(100);
+  network.open = () => sleep(20).then(() => sleep(20));
+  network.beforeReply = () => sleep(100);
+  const calls = Array.from({ length: 160 }, (_, index) => network.start(1, `free${index}`, { wait: 0 }));
+  await pass(1);
+  jump(5000);
+  await pass(5000);
+  assert.deepEqual(calls.flat(), Array(160).fill('ok'));
+});
+
+for (const blockedAfterMs of [1, 1100]) {
+  scene(`an opening that ends in a blocked event loop leaves time for the reply (${blockedAfterMs})`, async (network) => {
+    await network.outcome(100);
+    network.open = () => sleep(1200);
+    network.beforeReply = () => sleep(600);
+    const calls = Array.from({ length: 12 }, (_, index) => network.start(1, `free${index}`, { wait: 200 }));
+    await pass(blockedAfterMs);
+    jump(5000);
+    await pass(10_000);
+    assert.deepEqual(calls.flat(), Array(12).fill('ok'));
+  });
+}
+
 scene('a refused connection causes no release', async (network) => {
   await network.useAndBreak();
   network.open = () => Promise.reject(new Error('connect ECONNREFUSED'));
