@@ -211,10 +211,10 @@ scene('a blocked event loop does not put a burst on one connection', async (netw
   assert.deepEqual(calls.flat(), Array(160).fill('ok'));
 });
 
-for (const blockedAfterMs of [1, 1100]) {
+for (const blockedAfterMs of [1, 1300]) {
   scene(`an opening that ends in a blocked event loop leaves time for the reply (${blockedAfterMs})`, async (network) => {
     await network.outcome(100);
-    network.open = () => sleep(1200);
+    network.open = () => sleep(1600);
     network.beforeReply = () => sleep(600);
     const calls = Array.from({ length: 12 }, (_, index) => network.start(1, `free${index}`, { wait: 200 }));
     await pass(blockedAfterMs);
