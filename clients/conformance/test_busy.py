@@ -66,13 +66,15 @@ def expect_outcome(outcome: str, calls: Iterable[Call]) -> None:
     assert not wrong, f"{wrong} of {outcomes.total()} calls are not `{outcome}`: {outcomes.most_common(3)}"
 
 
-def loop(crowd: Crowd, callers: dict[Process, int], length_s: float, **options: int) -> None:
-    """Each caller requests one free key after another."""
-    end = time.time() + length_s
+def loop(crowd: Crowd, callers: dict[Process, int], length_s: float, **options: int) -> float:
+    """Each caller requests one free key after another. Returns the start, when all callers had asked once."""
     latest = [call_free_key(crowd, worker, **options) for worker, count in callers.items() for _ in range(count)]
-    while time.time() < end:
+    crowd.expect("asks", *latest)
+    start = time.time()
+    while time.time() < start + length_s:
         crowd.tick()
         latest = [call_free_key(crowd, call.worker, **options) if call.outcome else call for call in latest]
+    return start
 
 
 def count_grants(crowd: Crowd, worker: Process, start: float, end: float) -> int:
@@ -144,8 +146,7 @@ def test_crowd_that_loops(scene: Scene, wait: int) -> None:
     distance_replicas(scene, ROUND_TRIP_S)
     small, large = scene.worker(), scene.worker()
     crowd = connected_crowd(small, large)
-    start = time.time()
-    loop(crowd, {small: FEW, large: 1200}, 15, wait=wait)
+    start = loop(crowd, {small: FEW, large: 1200}, 15, wait=wait)
     of_small, of_large = (count_grants(crowd, worker, start + 6, start + 15) for worker in (small, large))
     assert of_large >= 0.8 * of_small > 0
     crowd.finish()
@@ -161,8 +162,7 @@ def test_steady_traffic_through_a_stall(scene: Scene, ending: str) -> None:
     distance_replicas(scene, ROUND_TRIP_S / 4)
     worker = scene.worker()
     crowd = connected_crowd(worker)
-    start = time.time()
-    loop(crowd, {worker: FEW}, 5)
+    start = loop(crowd, {worker: FEW}, 5)
     ceiling = count_grants(crowd, worker, start + 2, start + 5) / 3
     crowd.finish()
 

@@ -23,7 +23,7 @@ class Entry:
             return
         pattern = rf"""
             ^([ ]*)(?:[@\#].*\n(?:\1[ )].*\n)*\1)*               # the indentation, and annotations
-            (?:\w+[ (])*['"]?{re.escape(self.test)}['"]?[(,].*\n  # the declaration
+            (?:\w+[ (])*['"`]?{re.escape(self.test)}['"`]?[(,].*\n  # the declaration
             (?:\1[ \t)].*\n|\n)*                               # the body
             (?:\1}}.*\n)?
         """
