@@ -234,8 +234,8 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
         return run(result) if loop else result
 
     by_hand = []
-    # Python cannot exit while a daemon thread reads from a buffered stream.
-    with open(0, "rb", buffering=0) as stream:
+    # Python cannot exit while a daemon thread reads from sys.stdin.
+    with open(0, "rb", closefd=False) as stream:
         for line in (text.decode().split() for text in stream):
             if line[0] == "crowd":
                 run(crowd(locks, dict(pair.split("=") for pair in line[1:])))
