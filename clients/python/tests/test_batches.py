@@ -184,6 +184,20 @@ async def test_the_late_replies_of_a_batch_reach_no_other_call(library: Any, set
 
 
 @pytest.mark.usefixtures("patient")
+async def test_a_blocked_loop_reads_the_replies_of_its_batches(setup: Single) -> None:
+    crowd = Crowd(redis.asyncio, setup)
+    loop = asyncio.get_running_loop()
+    hit = crowd.at_next_requests(lambda: loop.call_later(ROUND_TRIP_S / 2, time.sleep, 4))
+
+    async def turn(key: str) -> None:
+        await (await crowd.locks.acquire(key, wait=0)).release()
+
+    await crowd.run(turn, turns=2)
+    assert hit
+    await crowd.expect_no_locks()
+
+
+@pytest.mark.usefixtures("patient")
 async def test_each_call_of_a_broken_batch_gets_the_cause(library: Any, setup: Single) -> None:
     crowd = Crowd(library, setup)
     await crowd.run(turns=1)  # A connection that has never worked would get a second try.

@@ -41,6 +41,8 @@ class Blocker:
 class BlockedCall(Call):
     """A request with BLOCK. It is sent only once, and only on its blocker."""
 
+    shows_progress = False
+
     def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float], blocker: Blocker) -> None:
         super().__init__(key, words, time_left)
         self.blocker = blocker

@@ -11,12 +11,12 @@ import math
 import selectors
 import socket
 import sys
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Generator, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from typing import Any, NamedTuple, Protocol
 
-from ._clock import now
+from ._clock import LONG_AGO, now
 from ._errors import code
 from ._native import start_thread
 
@@ -190,8 +190,44 @@ class PrivateLoop(asyncio.SelectorEventLoop):
         return result
 
 
+class Reading:
+    """Reads the next reply of a connection for asyncio, and notes when its parts arrive.
+
+    The libraries have no hook for that. But their coroutine is resumed only when there is more to read.
+    """
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self.heard_at = now()
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        steps = self._connection.read_response(disconnect_on_error=False).__await__()
+        resume = partial(next, steps)
+        while True:
+            try:
+                awaited = resume()
+            except StopIteration as end:
+                return end.value
+            self.heard_at = now()
+            try:
+                yield awaited
+            except BaseException as error:
+                resume = partial(steps.throw, error)
+            else:
+                resume = partial(next, steps)
+
+
+def last_arrival(connection: Any) -> float:
+    """Returns when a part of the awaited reply has come. A client that blocks can read as soon as a reply begins."""
+    if isinstance(connection, _SyncConnection):
+        return connection.reading.heard_at
+    return LONG_AGO
+
+
 class _SyncConnection:
     """Gives a connection for asyncio the methods of one that blocks, so that the package's threads can use it."""
+
+    reading: Reading  # exists from the first `can_read`
 
     def __init__(self, connector: Connector, opening: Awaitable[Any]) -> None:
         self._connector = connector
@@ -208,7 +244,8 @@ class _SyncConnection:
 
     def can_read(self, timeout: float) -> bool:
         if not self._reading:
-            self._reading = self._loop.create_task(self._connection.read_response(disconnect_on_error=False))
+            self.reading = Reading(self._connection)
+            self._reading = asyncio.ensure_future(self.reading, loop=self._loop)
         self._loop.finish(asyncio.wait([self._reading], timeout=timeout))
         return self._reading.done()
 

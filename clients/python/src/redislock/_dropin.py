@@ -5,7 +5,7 @@ import os
 import sys
 import time
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from typing import Any, Literal
 
 import redis.lock
@@ -13,8 +13,8 @@ import redis.lock
 from . import _exit, _steps
 from ._caller import BaseLocks
 from ._client import REPLY_TIMEOUT, errors_of, library_of
-from ._clock import now
-from ._connection import Call
+from ._clock import LONG_AGO, now
+from ._connection import PatientCall
 from ._errors import NO_MODULE, LockError, code, describe, is_temporary, lacks_module
 from ._lease import GONE, POLL
 from ._options import Settings, milliseconds
@@ -41,12 +41,12 @@ class _Extender(BaseLocks):
     def prove(self, key: str, owner: bytes) -> None:
         """Extends a new lock once. The user's client may see other keys than the package does, as after SELECT."""
         request = self._request([key], {}, owner)
-        begun_at = now()
+        router = request.runtime.router
         words = request.command("EXTEND", milliseconds(Settings.ttl))
-        call = Call(request.keys[0], words, lambda: request.runtime.router.end_of_try(begun_at) - now())
-        call.awaits_opening = True
-        call = run(request, _steps.send(request, call))
-        if not call.result():
+        call = PatientCall(request.keys[0], words, partial(router.end_of_try, now()), router.served_at)
+        call.awaits_opening_from = LONG_AGO
+        outcome = run(request, _steps.send(request, call))
+        if not outcome.result():
             raise LockError(f"cannot extend the lock {request.label}: does the client use SELECT, or change its keys?")
 
     def release_later(self, key: str, owner: bytes, ttl: float) -> None:

@@ -3,9 +3,11 @@
 import asyncio
 import math
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
-from ._connection import Call
+from ._clock import now
+from ._connection import SHORTEST_GLANCE, Call, nap
 from ._pace import Pace
 
 TURNS = 8  # at a time
@@ -16,17 +18,40 @@ class NoConnection(Exception):
     """The loop has no connection for a call, so a thread must send it."""
 
 
+class Alarm:
+    """Rings when no time is left. Before that, the loop reads what has arrived, because it may have been blocked."""
+
+    def __init__(self, time_left: Callable[[], float], ring: Callable[[], None]) -> None:
+        self._time_left = time_left
+        self._ring = ring
+        self._timer: asyncio.TimerHandle | None = None
+        self._check()
+
+    def cancel(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+
+    def _check(self, has_read: bool = False) -> None:
+        left = self._time_left()
+        if left <= 0 and has_read:
+            self._ring()
+        elif left <= 0:
+            self._timer = asyncio.get_running_loop().call_later(SHORTEST_GLANCE, self._check, True)
+        elif left < math.inf:
+            self._timer = asyncio.get_running_loop().call_later(nap(left), self._check)
+
+
 class Waiter:
     """A call that has found no free turn."""
 
     def __init__(self, call: Call) -> None:
         self.call = call
         self.has_turn = False
-        self._loop = asyncio.get_running_loop()
-        self.outcome: asyncio.Future[Any] = self._loop.create_future()  # It is done early if the caller has left.
-        self._timer: asyncio.TimerHandle | None = None
+        loop = asyncio.get_running_loop()
+        self.outcome: asyncio.Future[Any] = loop.create_future()  # It is done early if the caller has left.
         # A release that is sent in its last moment would be repeated, so the threads get it before.
-        self._check_after(call.time_left() / (2 if call.urgent else 1))
+        self._leaves_at = now() + call.time_left() / 2 if call.urgent else math.inf
+        self._alarm = Alarm(self._time_left, self._give_up)
 
     def succeed(self, reply: object) -> None:
         if not self.outcome.done():
@@ -37,21 +62,15 @@ class Waiter:
             self.outcome.set_exception(error)
 
     def stop_timer(self) -> None:
-        if self._timer:
-            self._timer.cancel()
+        self._alarm.cancel()
+        del self._alarm  # It refers to this object, and only the garbage collector frees a cycle.
 
-    def _check_after(self, seconds: float) -> None:
-        if seconds < math.inf:
-            self._timer = self._loop.call_later(seconds, self._check)
-
-    def _check(self) -> None:
+    def _time_left(self) -> float:
         left = self.call.time_left()
-        if not self.call.sent_at:
-            self.fail(NoConnection())
-        elif left > 0:
-            self._check_after(left)
-        else:
-            self.fail(asyncio.TimeoutError())
+        return left if self.call.sent_at else min(left, self._leaves_at - now())
+
+    def _give_up(self) -> None:
+        self.fail(asyncio.TimeoutError() if self.call.sent_at else NoConnection())
 
 
 class Turns:
