@@ -232,20 +232,23 @@ def test_replies_that_arrive_while_the_process_is_blocked(scene: Scene) -> None:
 @pytest.mark.setups("sentinel")
 @pytest.mark.parametrize("outage", sample("master", "replicas"))
 def test_backlog_ends_in_an_outage(scene: Scene, outage: str) -> None:
-    """Without replicas, the master still replies, but only with errors that it has withheld for a second."""
+    """Without replicas, the master withholds each grant for a second, and then refuses. It still answers the rest."""
     assert isinstance(scene.setup, Sentinel)
     distance_replicas(scene, ROUND_TRIP_S)
     worker = scene.worker()
     crowd = connected_crowd(worker)
-    calls = [call_free_key(crowd, worker, wait=wait) for wait in SHORT_WAITS * 150]
+    scene.take()
+    calls = []
+    for wait in SHORT_WAITS * 100:
+        calls += [call_free_key(crowd, worker, wait=wait), crowd.call(worker, "k", wait=0)]
     crowd.expect("asks", *calls)
     crowd.pause(1)
     for server in [scene.server] if outage == "master" else scene.setup.replicas:
         server.freeze()
     frozen_at = time.time()
     crowd.finish()
-    for call in calls:
-        assert not crowd.is_late(call, max(call.options["wait"] / 1000, frozen_at - call.times["asks"])), call
+    late = [it for it in calls if crowd.is_late(it, max(it.options["wait"] / 1000, frozen_at - it.times["asks"]))]
+    assert not late, f"{len(late)} waits are late, one by {max(it.wait_end for it in late) - frozen_at - GRACE_S:.1f} s"
 
 
 @pytest.mark.setups("single")

@@ -44,6 +44,7 @@ type queue struct {
 	running    int
 	waiting    []*turn // by rank, and then by arrival
 	moved      instant // when the last good reply to one of its commands arrived
+	outageEnd  instant // until when its replies are no progress, because the master lacks replicas
 	lastAsked  instant // when the latest command with a good reply was sent
 	failures   int     // in a row
 	isPaused   bool    // a turn has just begun, despite the failures
@@ -169,13 +170,18 @@ func (t *turn) isOvertaken(after instant) bool {
 
 // record notes a good reply to the command of the turn. The errors of an outage are no progress.
 func (t *turn) record(reply lockReply) {
+	q := t.queue
+	if code(reply.err) == "NOREPLICAS" { // Such a master still answers the requests for taken locks.
+		q.change(func() { q.outageEnd = reply.replied.add(quiet) })
+	}
 	isGood := reply.err == nil || isRefusal(reply.err) && !isOutage(reply.err)
 	if !isGood {
 		return
 	}
-	q := t.queue
 	q.change(func() {
-		q.moved = max(q.moved, reply.replied)
+		if reply.replied > q.outageEnd {
+			q.moved = max(q.moved, reply.replied)
+		}
 		q.lastAsked = max(q.lastAsked, reply.asked)
 		q.width = max(q.width, t.fullWidth)
 	})

@@ -141,6 +141,16 @@ for (const wait of [0, 200]) {
     assert.equal(outcomes.length, 40);
   });
 
+  scene(`replies between the errors of missing replicas prolong no wait (wait ${wait})`, async (network) => {
+    await network.outcome(100);
+    let replies = 0;
+    const refuse = () => sleep(1000).then(() => Promise.reject(new Error('NOREPLICAS no replica has confirmed')));
+    network.beforeReply = () => (replies++ % 2 === 0 ? refuse() : Promise.resolve());
+    const outcomes = network.start(40, 'taken', { wait });
+    await pass(4000);
+    assert.equal(outcomes.length, 40);
+  });
+
   scene(`a burst outlasts the opening of further connections (wait ${wait})`, async (network) => {
     await network.outcome(100);
     network.open = () => sleep(5000);
