@@ -20,7 +20,7 @@ from servers import PATIENCE_S, eventually
 from setups import CONNECT_TIMEOUT_MS, Sentinel
 
 # Servers that wait long for a core are not healthy.
-pytestmark = pytest.mark.urgent
+pytestmark = [pytest.mark.urgent, pytest.mark.costly]
 
 T = TypeVar("T")
 SHORT_WAITS = 0, 200, 1000
@@ -82,6 +82,7 @@ def count_grants(crowd: Crowd, worker: Process, start: float, end: float) -> int
 
 
 @pytest.mark.setups("single")
+@pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="waits for over a minute")
 def test_opening_after_a_rest(scene: Scene) -> None:
     """Some packages close their connections after a minute. A rare job must not fail because of that."""
     proxy = scene.setup.reroute()
