@@ -95,9 +95,17 @@ def check_holders(storm: Storm) -> Iterator[str]:
         earlier[call.key].append(call)
 
 
+def time_in_backlog_s(storm: Storm, call: Call) -> float:
+    """In one fault, the master is slow, but answers. A wait may outlast its limit then, if it gets its answer."""
+    slow = next(phase for phase in storm.phases if phase.fault == "unsubscribe")
+    is_answered = call.token or call.outcome.startswith("taken")
+    return overlap_s(call, slow.start, slow.healed) if is_answered else 0
+
+
 def check_time(storm: Storm) -> Iterator[str]:
     for call in sorted(storm.crowd.calls, key=lambda it: -it.waited_s):
-        if "wait" in call.options and storm.crowd.is_late(call, call.options["wait"] / 1000):
+        limit_s = call.options.get("wait", math.inf) / 1000 + time_in_backlog_s(storm, call)
+        if storm.crowd.is_late(call, limit_s):
             yield f"Time: in {fault_at(storm, call.times['asks'])}, {call.waited_s:.1f} s for {call}"
 
 
