@@ -121,6 +121,21 @@ func TestGuardedCommandsMayQueueForLongerThanPoolTimeout(t *testing.T) {
 	together(t, 120, func(int) error { return locks.Guard(work, "key", mutex.Token(), "INCR", "count").Err() })
 }
 
+func TestSlowGrantsDoNotProlongADeadline(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := distant(t, &redis.Options{Addr: s.address}, "LOCK.ACQUIRE", 900*time.Millisecond)
+	locks := closing(t, redislock.New(client, longLease))
+	check(t, locks.Do(t.Context(), "key", nothing))
+	// The last request takes 900 ms. Only a grace from the slow grant would let its reply arrive.
+	lock(t, t.Context(), locks.Mutex("key"))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if err := locks.Do(ctx, "key", nothing); !strings.Contains(err.Error(), "does not answer") {
+		t.Fatal("the call has awaited a reply after its deadline:", err)
+	}
+}
+
 func TestAShortWaitAllowsForSlowGrants(t *testing.T) {
 	t.Parallel()
 	client := distant(t, &redis.Options{Addr: startServer(t).address}, "LOCK.ACQUIRE", 400*time.Millisecond)
