@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::OwnedMutexGuard;
 
-/// Stays locked from the grant until the release has a result for its caller.
+/// Stays locked from the grant until the release has ended.
 pub(crate) type Gate = tokio::sync::Mutex<()>;
 /// Dropping this value opens the gate.
 pub(crate) type ClosedGate = OwnedMutexGuard<()>;
