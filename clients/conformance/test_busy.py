@@ -131,6 +131,49 @@ def test_burst_of_short_waits(scene: Scene) -> None:
 
 
 @pytest.mark.setups("sentinel")
+def test_tries_after_own_releases_in_a_burst(scene: Scene) -> None:
+    """A release that is slow continues in the background. The next try must not fail because of that."""
+    distance_replicas(scene, ROUND_TRIP_S)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    first_tries = [call_free_key(crowd, worker, wait=0) for _ in range(200)]
+    end = time.time() + 2 * PATIENCE_S
+    while first_tries and time.time() < end:
+        crowd.tick()
+        for call in [it for it in first_tries if it.outcome]:
+            first_tries.remove(call)
+            crowd.call(worker, call.key, wait=0)
+    crowd.finish()
+    expect_outcome("ok", crowd.calls)
+
+
+@pytest.mark.setups("sentinel")
+def test_cancelled_burst_leaves_no_backlog(scene: Scene) -> None:
+    """The server would need 10 s to grant all these locks."""
+    distance_replicas(scene, ROUND_TRIP_S)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    crowd.expect("result", *(call_free_key(crowd, worker, cancel=1000) for _ in range(450)))
+    call = call_free_key(crowd, worker, wait=0)
+    crowd.finish()
+    expect_outcome("ok", [call])
+    assert not crowd.is_late(call, 0), call
+
+
+@pytest.mark.setups("sentinel")
+def test_close_in_a_backlog_leaves_no_lock(scene: Scene) -> None:
+    distance_replicas(scene, ROUND_TRIP_S / 2)
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    crowd.expect("asks", *(call_free_key(crowd, worker, wait=0) for _ in range(400)))
+    crowd.pause(1)
+    worker.send("close")
+    while worker.read() != "closed":
+        pass
+    eventually("no key is locked", lambda: not scene.server.call("KEYS", "key:*"), 10)
+
+
+@pytest.mark.setups("sentinel")
 def test_burst_of_guarded_writes(scene: Scene) -> None:
     callers = 200
     distance_replicas(scene, ROUND_TRIP_S)
