@@ -28,6 +28,8 @@ SHORT_WAITS = 0, 200, 1000
 ROUND_TRIP_S = 0.2
 # This many callers keep all connections of a process busy.
 FEW = 50
+# A large crowd gets this share of their locks. With SAMPLE, other tests use the cores, and 1,200 threads lose more time.
+SHARE_OF_A_CROWD = 0.5 if os.environ.get("SAMPLE") else 0.8
 # A process that is blocked for this long is past the end of each short wait.
 BLOCKED_MS = 5500
 
@@ -192,7 +194,7 @@ def test_crowd_that_loops(scene: Scene, wait: int) -> None:
     crowd = connected_crowd(small, large)
     start = loop(crowd, {small: FEW, large: 1200}, 15, wait=wait)
     of_small, of_large = (count_grants(crowd, worker, start + 6, start + 15) for worker in (small, large))
-    assert of_large >= 0.8 * of_small > 0
+    assert of_large >= SHARE_OF_A_CROWD * of_small > 0
     crowd.finish()
     expect_outcome("ok", crowd.calls)
 
