@@ -28,7 +28,7 @@ SHORT_WAITS = 0, 200, 1000
 ROUND_TRIP_S = 0.2
 # This many callers keep all connections of a process busy.
 FEW = 50
-# A large crowd gets this share of their locks. With SAMPLE, other tests use the cores, and 1,200 threads lose more time.
+# A large crowd gets this share of their locks. With SAMPLE, other tests use the cores, which costs a crowd more.
 SHARE_OF_A_CROWD = 0.5 if os.environ.get("SAMPLE") else 0.8
 # A process that is blocked for this long is past the end of each short wait.
 BLOCKED_MS = 5500
