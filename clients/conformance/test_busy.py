@@ -29,7 +29,8 @@ ROUND_TRIP_S = 0.2
 # This many callers keep all connections of a process busy.
 FEW = 50
 # A large crowd gets this share of their locks. With SAMPLE, other tests use the cores, which costs a crowd more.
-SHARE_OF_A_CROWD = 0.5 if os.environ.get("SAMPLE") else 0.8
+# Python's threads use 8 to 16 connections, as a race decides. So one of two such workers can have half the ceiling.
+SHARE_OF_A_CROWD = 0.45 if os.environ.get("SAMPLE") or "threads" in os.environ["WORKER"] else 0.8
 # A process that is blocked for this long is past the end of each short wait.
 BLOCKED_MS = 5500
 
