@@ -49,7 +49,7 @@ class Network:
         self.gap_s = 0.0  # The servers seem to need this time for each command for a lock.
         self.free_at = 0.0
         self.mutex = threading.Lock()
-        self.taps = {server.port: Tap(self, server.port) for server in setup.started}
+        self.taps = {setup.public_port(server): Tap(self, server.port) for server in setup.started}
         for tap in self.taps.values():
             setup.cleanup.enter_context(RESERVED.pop(tap.port))
             setup.cleanup.callback(tap.kill)
@@ -57,7 +57,7 @@ class Network:
 
     @property
     def master(self) -> Proxy:
-        return self.taps[self.setup.server.port]
+        return self.taps[self.setup.public_port(self.setup.server)]
 
     @property
     def links(self) -> list[Link]:

@@ -10,7 +10,9 @@ The protocol of a worker follows. "The work" is the code that runs while the loc
     tls=PATH                    use TLS, and trust the CA in this PEM file; the certificate is for 127.0.0.1 and
                                   localhost, and the client needs none
     connect_timeout=MS          the time that the user's client allows for opening a connection, and for its commands
-    user=NAME password=TEXT     the login for the servers; the sentinels need none
+    user=NAME password=TEXT     the login for the servers
+    sentinel_user=NAME          the login for the sentinels
+      sentinel_password=TEXT
     LOCK                        the lock for `go`
 
 A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options can follow: `ttl=`, `wait=`, `at_least=`,

@@ -1,4 +1,4 @@
-"""The four kinds of servers on which the scenarios run."""
+"""The four kinds of servers on which most scenarios run. zones.py has two more."""
 
 import sys
 from contextlib import ExitStack, suppress
@@ -43,6 +43,10 @@ class Single:
         self.cleanup.callback(server.kill)
         return server
 
+    def public_port(self, server: Server) -> int:
+        """Returns the port by which sentinels and nodes name the server."""
+        return server.port
+
     def wait_until_ready(self) -> None:
         """Waits until the master of `k` takes requests."""
 
@@ -63,7 +67,9 @@ class Single:
 
     def denials(self) -> set[str]:
         """Returns the commands and channels that the servers' ACL has refused."""
-        denied = {entry["object"] for server in self.data_servers() for entry in server.call("ACL", "LOG", 128)}
+        running = [server for server in self.started if server.process.poll() is None]
+        entries = [entry for server in running for entry in server.call("ACL", "LOG", 128)]
+        denied = {entry["object"] for entry in entries}
         # The client libraries ignore this refusal, and Redis 7.0 accepts no rule for it.
         return denied - {"client|setinfo"}
 
@@ -196,7 +202,7 @@ class Sentinel(Single):
 
         def named() -> list[Server]:
             port = int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
-            return [replica for replica in self.replicas if replica.port == port]
+            return [replica for replica in self.replicas if self.public_port(replica) == port]
 
         old.call("CONFIG", "SET", "repl-ping-replica-period", 1_000_000)
         old.call("CLIENT", "PAUSE", 120_000, "WRITE")
@@ -205,7 +211,7 @@ class Sentinel(Single):
         self.masters = eventually("the sentinel names a replica", named)
         (self.server,) = self.masters
         self.replicas[self.replicas.index(self.server)] = old
-        old.call("REPLICAOF", HOST, self.server.port)
+        old.call("REPLICAOF", HOST, self.public_port(self.server))
         for kind in "normal", "pubsub":
             old.call("CLIENT", "KILL", "TYPE", kind)
         old.call("CLIENT", "UNPAUSE")
@@ -242,14 +248,16 @@ class Cluster(Single):
 
     def build(self) -> None:
         self.masters = [self.start("cluster-enabled yes") for _ in range(3)]
-        for number, (node, slots) in enumerate(
-            zip(self.masters, [(0, 5460), (5461, 10922), (10923, 16383)], strict=True)
-        ):
-            node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-            node.call("CLUSTER", "ADDSLOTSRANGE", *slots)
+        self.assign_slots()
+        for number, node in enumerate(self.masters):
             for other in self.masters[:number]:
                 node.call("CLUSTER", "MEET", HOST, other.port)
         self.server, self.ports = self.masters[1], [node.port for node in self.masters[::2]]
+
+    def assign_slots(self) -> None:
+        for number, slots in enumerate([(0, 5460), (5461, 10922), (10923, 16383)]):
+            self.masters[number].call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            self.masters[number].call("CLUSTER", "ADDSLOTSRANGE", *slots)
 
     def wait_until_ready(self) -> None:
         def is_up(node: Server) -> bool:
@@ -283,13 +291,16 @@ class Cluster(Single):
         self.server = target
 
     def add_replica(self) -> Server:
-        replica, master_id = self.start("cluster-enabled yes"), self.server.call("CLUSTER", "MYID")
+        replica = self.start("cluster-enabled yes")
         for node in self.masters:
             replica.call("CLUSTER", "MEET", HOST, node.port)
-        eventually("the replica knows all slots", lambda: len(replica.call("CLUSTER", "SLOTS")) == 3)
-        replica.call("CLUSTER", "REPLICATE", master_id)
-        wait_for_link(replica)
+        self.attach(replica)
         return replica
+
+    def attach(self, replica: Server) -> None:
+        eventually("the replica knows all slots", lambda: len(replica.call("CLUSTER", "SLOTS")) == 3)
+        replica.call("CLUSTER", "REPLICATE", self.server.call("CLUSTER", "MYID"))
+        wait_for_link(replica)
 
     def fail_over(self) -> None:
         self.replace_master(self.add_replica())

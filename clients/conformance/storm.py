@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from crowd import Crowd
 from network import Network
 from scene import Scene
-from servers import PATIENCE_S
+from servers import PATIENCE_S, eventually
 from setups import CONNECT_TIMEOUT_MS, Cluster, Sentinel
+from zones import SentinelZones
 
 # The first worker holds this many locks through the whole storm. Their lease outlasts each fault.
 KEPT = 600
@@ -108,6 +109,8 @@ class Storm:
         faults: list[Callable[[], None]] = [self.freeze, self.refuse, self.go_silent, self.forget, self.unsubscribe]
         if isinstance(self.setup, Sentinel):
             faults += [self.stop_replica, self.fail_over]
+        if isinstance(self.setup, SentinelZones):
+            faults.append(self.cut_zone)
         if isinstance(self.setup, Cluster):
             faults.append(self.setup.move_slot)
         self.weather.shuffle(faults)
@@ -162,3 +165,12 @@ class Storm:
     def fail_over(self) -> None:
         assert isinstance(self.setup, Sentinel)
         self.setup.hand_over()
+
+    def cut_zone(self) -> None:
+        """The sentinel beside the old master goes on naming it. The turns must go on before the cut ends."""
+        assert isinstance(self.setup, SentinelZones)
+        self.setup.cut_off()
+        self.setup.promote_outside()
+        grants = self.scene.counter("grants_at_once")
+        eventually("the crowd moves to the new master", lambda: self.scene.counter("grants_at_once") > grants + 20)
+        self.setup.heal()

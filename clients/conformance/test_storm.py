@@ -17,8 +17,9 @@ from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Phase, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
-# Only the setup with replicas has all faults, so it is the one that always runs.
-SETUPS = ("single", "sentinel", "cluster") if os.environ.get("SETUPS") or os.environ.get("EVERYTHING") else ["sentinel"]
+# The setup with zones has the most faults, so it is the one that always runs.
+RUNS_MORE = os.environ.get("SETUPS") or os.environ.get("EVERYTHING")
+SETUPS = ["zones", "single", "sentinel", "cluster"] if RUNS_MORE else ["zones"]
 
 # A call may send this many commands, and more for each second of its life.
 COMMANDS_OF_A_CALL = 4
@@ -125,7 +126,7 @@ def repetitions(phase: Phase) -> int:
     """An extension is repeated if its connection is silent, and after a redirection."""
     if phase.fault in ("freeze", "go_silent"):
         return math.ceil((phase.healed - phase.start) / SILENCE_S)
-    return int(phase.fault in ("fail_over", "move_slot"))
+    return int(phase.fault in ("fail_over", "cut_zone", "move_slot"))
 
 
 def check_work(storm: Storm) -> Iterator[str]:

@@ -11,6 +11,8 @@ export interface Target {
   keyPrefix?: string;
   username?: string;
   password?: string;
+  sentinelUsername?: string;
+  sentinelPassword?: string;
   db?: number;
   /** The certificate of a server with TLS. */
   ca?: string;
@@ -23,12 +25,12 @@ export function ignore(): void {}
 
 /** Connects with the settings that the README asks for. Loads only that library, so that workers start faster. */
 export async function connect(library: Library, target: Target): Promise<{ client: RedisClient; close: () => void }> {
-  const { port, others = [], kind, db, ca, timeout, ...common } = target;
+  const { port, others = [], kind, db, ca, timeout, sentinelUsername, sentinelPassword, ...common } = target;
   const login = { username: target.username, password: target.password };
   const nodes = [port, ...others].map((port) => ({ host, port }));
   if (library === 'ioredis') {
     const { Cluster, Redis } = await import('ioredis');
-    const place = kind === 'sentinel' ? { sentinels: nodes, name: 'main' } : { host, port };
+    const place = kind === 'sentinel' ? { sentinels: nodes, name: 'main', sentinelUsername, sentinelPassword } : { host, port };
     const options = { tls: ca ? { ca } : undefined, ...(timeout && { connectTimeout: timeout, commandTimeout: timeout }) };
     const client =
       kind === 'cluster'
@@ -43,7 +45,8 @@ export async function connect(library: Library, target: Target): Promise<{ clien
   const defaults = { ...limits, ...login, socket: { ...limits.socket, ...socket } };
   const commands = timeout ? { commandOptions: { timeout } } : {};
   const rootNodes = nodes.map((socket) => ({ socket }));
-  const sentinels = { sentinelRootNodes: nodes, sentinelClientOptions: limits };
+  const sentinelClientOptions = { ...limits, username: sentinelUsername, password: sentinelPassword };
+  const sentinels = { sentinelRootNodes: nodes, sentinelClientOptions };
   const client = {
     single: () => createClient({ ...common, ...commands, database: db, socket: { host, port, ...socket } }),
     cluster: () => createCluster({ ...common, rootNodes, defaults, minimizeConnections: true }),

@@ -97,7 +97,8 @@ async function main(): Promise<void> {
   const [port = 0, ...others] = ports.split(',').map(Number);
   const kind = setup === 'single' ? undefined : (setup as Target['kind']);
   const ca = given.tls && readFileSync(given.tls, 'utf8');
-  const target = { port, others, kind, ca, timeout: number(given.connect_timeout), username, password };
+  const logins = { username, password, sentinelUsername: given.sentinel_user, sentinelPassword: given.sentinel_password };
+  const target = { port, others, kind, ca, timeout: number(given.connect_timeout), ...logins };
   const { client, close } = await connect(process.argv[2] as Library, target);
   const locks = new Locks(client);
   const forWork: string[][] = [];

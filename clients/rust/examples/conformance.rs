@@ -220,13 +220,15 @@ async fn crowd(lock: impl Fn(String) -> Lock, line: String) {
 
 fn client(arguments: &str) -> Result<Client, Failure> {
     let ports = value(arguments, "ports").ok_or("no ports")?.split(',');
-    let login = value(arguments, "user").zip(value(arguments, "password"));
-    let login = login.map(|(user, password)| format!("{user}:{password}@")).unwrap_or_default();
-    let mut urls =
-        Vec::from_iter(ports.clone().map(|port| format!("redis://{login}127.0.0.1:{port}")));
+    let urls_with = |user, password| {
+        let login = value(arguments, user).zip(value(arguments, password));
+        let login = login.map(|(user, password)| format!("{user}:{password}@")).unwrap_or_default();
+        Vec::from_iter(ports.clone().map(|port| format!("redis://{login}127.0.0.1:{port}")))
+    };
+    let mut urls = urls_with("user", "password");
     let client = match (value(arguments, "setup"), value(arguments, "tls")) {
         (Some("sentinel"), _) => {
-            let sentinels = ports.map(|port| format!("redis://127.0.0.1:{port}")).collect();
+            let sentinels = urls_with("sentinel_user", "sentinel_password");
             let login = redis_lock_client::parse_url(&urls[0])?.redis_settings().clone();
             let nodes = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
             let master = SentinelServerType::Master;

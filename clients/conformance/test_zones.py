@@ -1,0 +1,202 @@
+"""A zone that is cut off, and the rule that the sentinel with the largest epoch wins."""
+
+import os
+import time
+
+import pytest
+from processes import Process, within
+from scene import LONG, Scene, acquire, finish, lease_ms, release
+from servers import PATIENCE_S, Server, eventually
+from zones import SentinelZones, Zones
+
+BOTH = pytest.mark.setups("zones", "cluster-zones")
+SENTINELS = pytest.mark.setups("zones")
+HELD = 100
+# The first extension comes after the failover. A busy machine may delay it by 30 s.
+TTL_MS = 45_000
+# The reply of a silent sentinel counts for this long.
+STANDS_S = 10
+
+
+def keeper(scene: Scene, ttl: int = TTL_MS) -> Process:
+    worker = scene.worker()
+    worker.send(f"keep count={HELD} key={{k}}kept# ttl={ttl}")
+    worker.read("kept ok")
+    return worker
+
+
+def expect_new_lock(scene: Scene, worker: Process) -> None:
+    acquire(worker, key="{k}new")
+    assert scene.server.call("EXISTS", "{k}new"), "another server has granted the lock"
+    release(worker)
+    scene.expect_free("{k}new")
+
+
+def expect_survival(scene: Scene, worker: Process) -> None:
+    """The holders must find the new master by themselves, so the new lock comes last."""
+
+    def are_extended() -> bool:
+        return all(lease_ms(scene.hold(f"{{k}}kept{number}")) > TTL_MS + 500 for number in range(HELD))
+
+    eventually("all leases are extended on the new master", are_extended, TTL_MS / 1000)
+    expect_new_lock(scene, worker)
+
+
+def expect_no_loss(scene: Scene, worker: Process) -> None:
+    worker.send("drop")
+    assert worker.read("dropped lost=") == "0"
+    eventually("the locks are free", lambda: not scene.server.call("KEYS", "{k}kept*"))
+
+
+def lock_commands(server: Server) -> list[str]:
+    return [name for name in server.client.info("commandstats") if name.lower().startswith("cmdstat_lock.")]
+
+
+@BOTH
+@pytest.mark.costly
+def test_cut_zone_whose_master_lives(scene: Scene) -> None:
+    assert isinstance(scene.setup, Zones)
+    worker = keeper(scene)
+    old = scene.setup.cut_off()
+    scene.setup.promote_outside()
+    expect_survival(scene, worker)
+    expect_no_loss(scene, worker)
+    assert old.call("ROLE")[0] == "master", "the zone is not cut off"
+
+
+@BOTH
+@pytest.mark.costly
+def test_cut_zone_whose_master_dies(scene: Scene) -> None:
+    assert isinstance(scene.setup, Zones)
+    worker = keeper(scene)
+    scene.setup.kill(scene.setup.cut_off())
+    scene.setup.promote_outside()
+    expect_survival(scene, worker)
+    expect_no_loss(scene, worker)
+
+
+@BOTH
+@pytest.mark.costly
+def test_cut_zone_heals(scene: Scene) -> None:
+    assert isinstance(scene.setup, Zones)
+    worker = keeper(scene)
+    scene.setup.cut_off()
+    scene.setup.promote_outside()
+    expect_survival(scene, worker)
+    scene.setup.heal()
+    scene.provoke_extension("{k}kept0")
+    expect_new_lock(scene, worker)
+    expect_no_loss(scene, worker)
+
+
+@SENTINELS
+def test_no_way_back_to_a_cut_zone(scene: Scene) -> None:
+    """Without confirmed grants, the old master grants each lock a second time, and no error reveals that."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    for server in setup.data_servers():
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+    holder, idle, unused = scene.holder("{k}held"), scene.worker(), scene.worker()
+    expect_new_lock(scene, idle)
+    old = setup.cut_off()
+    setup.promote_outside()
+    scene.provoke_extension("{k}held")
+    time.sleep(2)  # The idle worker's reply of the sentinels grows old.
+    old.call("CONFIG", "RESETSTAT")
+    expect_new_lock(scene, idle)
+    expect_new_lock(scene, unused)
+
+    # A time in which nobody asks the sentinels is no silence.
+    time.sleep(STANDS_S + 6)
+    for sentinel in setup.outside:
+        sentinel.freeze()
+    idle.send("acquire key={k}late")
+    time.sleep(4)
+    for sentinel in setup.outside:
+        sentinel.thaw()
+    idle.read("acquired ok")
+    assert scene.server.call("EXISTS", "{k}late")
+    finish(holder)
+    assert not lock_commands(old)
+
+
+@SENTINELS
+@pytest.mark.costly
+def test_operator_resets_the_epochs(scene: Scene) -> None:
+    """One sentinel dies with the largest epoch, so it never takes its reply back."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    worker = scene.holder("{k}held")
+    setup.hand_over()
+    setup.wait_until_named(setup.sentinels)
+    scene.provoke_extension("{k}held")
+    time.sleep(2)  # The worker hears the new epoch from all sentinels.
+    setup.kill(setup.sentinels[0])
+    setup.server = setup.start_in(setup.zones[setup.server])
+    setup.monitor_anew(setup.sentinels[1:])
+    worker.read("stopped", STANDS_S + PATIENCE_S)
+    assert scene.calls("extend"), "the new master has not reported the loss"
+
+
+@SENTINELS
+@pytest.mark.costly
+def test_silent_sentinel_delays_few_locks(scene: Scene) -> None:
+    assert isinstance(scene.setup, SentinelZones)
+    worker = scene.worker()
+    expect_new_lock(scene, worker)
+    scene.setup.sentinels[0].freeze()
+    expect_new_lock(scene, worker)
+
+    def time_of_a_lock() -> float:
+        time.sleep(6)  # The package rests, so the request needs a lookup. Its last question has timed out.
+        start = time.monotonic()
+        acquire(worker, wait=0)
+        took_s = worker.at - start
+        release(worker)
+        return took_s
+
+    time_of_a_lock()
+    within(0.2, time_of_a_lock)
+
+
+@SENTINELS
+@pytest.mark.costly
+def test_denied_epoch(scene: Scene) -> None:
+    """Python needs neither of the two commands."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    setup.restrict()
+    worker = scene.worker("{k}held", ttl=LONG)  # The user's own client may need the commands for its start.
+    for sentinel in setup.sentinels:
+        sentinel.call("ACL", "SETUSER", "finder", "-sentinel|master", "-sentinel|sentinels")
+    worker.send("go")
+    scene.expect_grant(worker, "{k}held")
+    setup.hand_over()
+    scene.provoke_extension("{k}held")
+    time.sleep(STANDS_S + 1)  # Some packages repeat their warnings after 10 s.
+    expect_new_lock(scene, worker)
+    assert len(scene.logged("NOPERM", "cut off")) == (1 if setup.denials() else 0)
+    finish(worker)
+
+
+@BOTH
+@pytest.mark.skipif(not os.environ.get("FIGURES"), reason="measures the figures of RESULTS.md")
+def test_figures_of_a_cut_zone(scene: Scene) -> None:
+    """The failover is automatic, and the lease is the default one."""
+    assert isinstance(scene.setup, Zones)
+    scene.setup.allow_election(3000)
+    worker = keeper(scene, ttl=30_000)
+    scene.setup.cut_off()
+    cut_at = time.monotonic()
+    worker.send("acquire key={k}new wait=35000")
+    scene.setup.await_successor()
+    failover_s = time.monotonic() - cut_at
+    has_lock = worker.read("acquired", 2 * PATIENCE_S) == "ok"
+    new_lock = f"a new lock after {worker.at - cut_at:.1f} s" if has_lock else "no new lock"
+    time.sleep(max(0, cut_at + 35 - time.monotonic()))
+    worker.send("drop")
+    kept = HELD - int(worker.read("dropped lost=", 2 * PATIENCE_S))
+    with open(os.environ["FIGURES"], "a") as figures:
+        print(f"{scene.setup.name}: {kept} kept, {new_lock}, the master grants after {failover_s:.1f} s", file=figures)
+    assert kept == HELD
+    assert has_lock
