@@ -52,6 +52,16 @@ func (ls *listeners) wake(owner string) {
 	}
 }
 
+func (ls *listeners) wakeAll() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, requests := range ls.byOwner {
+		for _, r := range requests {
+			r.wake()
+		}
+	}
+}
+
 func (ls *listeners) tellNext(owner string, from *blockers) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

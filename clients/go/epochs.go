@@ -1,0 +1,264 @@
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// othersTime is how long a lookup awaits the other sentinels after the first reply.
+	othersTime = 250 * time.Millisecond
+	// standsTime is how long the view of a sentinel counts after it has stopped answering. There is a limit, because an
+	// operator can reset the epochs.
+	standsTime = 10 * time.Second
+	// noEpoch is the epoch of a sentinel that does not tell it.
+	noEpoch = -1
+)
+
+const epochWarning = "redislock: a sentinel denies its epoch, so the locks can follow a sentinel that is cut off"
+
+// epochs asks all sentinels. One that is cut off from the others names the old master for ever, so the largest
+// config-epoch wins.
+type epochs struct {
+	name    string         // of the master
+	options *redis.Options // of each sentinel, apart from the address
+	log     func() *slog.Logger
+	warned  sync.Once
+	ended   chan struct{} // has a value after a question has ended
+
+	mu        sync.Mutex  // also guards the fields of each sentinel, except its connection
+	sentinels []*sentinel // The last winner comes first, and also wins among equal epochs.
+}
+
+// view is what a sentinel has said.
+type view struct {
+	master string
+	epoch  int64
+}
+
+type sentinel struct {
+	address string
+	view    view    // its master is "" before the first reply
+	expiry  instant // of the view; never, unless a question has no reply
+	replied instant
+	err     error // of the last question
+
+	isAsked bool    // a question is open, so the sentinel gets no other
+	due     instant // when the lookup stops waiting for the open question
+	isSlow  bool    // the last question has ended after that time, so no lookup awaits the next
+
+	// Only the goroutine of the open question uses these.
+	client *redis.SentinelClient // nil without a connection
+	hangUp context.CancelFunc
+	used   instant
+}
+
+func newEpochs(given redis.FailoverOptions, ofMaster *redis.Options, log func() *slog.Logger) *epochs {
+	options := &redis.Options{
+		Dialer:          ofMaster.Dialer,
+		DialTimeout:     ofMaster.DialTimeout,
+		OnConnect:       given.OnConnect,
+		ClientName:      given.ClientName,
+		Username:        given.SentinelUsername,
+		Password:        given.SentinelPassword,
+		DisableIdentity: true,
+		Protocol:        2,
+		PoolSize:        1,
+		MaxRetries:      -1,
+		ReadTimeout:     noDeadlines, // Each question has its own limit.
+		WriteTimeout:    noDeadlines,
+	}
+	e := &epochs{name: given.MasterName, options: options, log: log, ended: make(chan struct{}, 1)}
+	for _, address := range given.SentinelAddrs {
+		e.sentinels = append(e.sentinels, &sentinel{address: address, expiry: never})
+	}
+	return e
+}
+
+// survey returns the address of the master. Only one survey runs at a time. The connections end with life.
+func (e *epochs) survey(life context.Context) (address string, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	begun := now()
+	var asked []*sentinel
+	for _, s := range e.sentinels {
+		if !s.isAsked {
+			s.isAsked = true
+			s.due = never
+			s.expiry = min(s.expiry, begun.add(standsTime))
+			asked = append(asked, s)
+			go e.ask(life, s)
+		}
+	}
+
+	// A silent sentinel must not keep the others from their next question. Only the first reply is worth any wait.
+	hasMaster := slices.ContainsFunc(e.sentinels, func(s *sentinel) bool { return s.view.master != "" })
+	for !slices.ContainsFunc(e.sentinels, func(s *sentinel) bool { return s.replied >= begun }) {
+		if !slices.ContainsFunc(e.sentinels, func(s *sentinel) bool { return s.isAsked }) {
+			return "", e.failure()
+		}
+		if hasMaster && now() >= begun.add(quiet) {
+			return "", errSilent
+		}
+		e.awaitEnd(maxLookupAge)
+	}
+
+	due := now().add(othersTime)
+	for _, s := range asked {
+		s.due = due
+	}
+	for now() < due && slices.ContainsFunc(asked, func(s *sentinel) bool { return s.isAsked && !s.isSlow }) {
+		e.awaitEnd(time.Duration(due - now()))
+	}
+	return e.choose(begun).view.master, nil
+}
+
+// awaitEnd unlocks the mutex until a question ends, or until the limit.
+func (e *epochs) awaitEnd(limit time.Duration) {
+	e.mu.Unlock()
+	defer e.mu.Lock()
+	select {
+	case <-e.ended:
+	case <-time.After(limit):
+	}
+}
+
+// choose returns the sentinel with the largest epoch. If one does not tell its epoch, none counts. Among equals, a
+// reply to this lookup wins.
+func (e *epochs) choose(begun instant) *sentinel {
+	var fresh, older []*sentinel
+	for _, s := range e.sentinels {
+		if s.replied >= begun {
+			fresh = append(fresh, s)
+		} else if s.view.master != "" && now() < s.expiry {
+			older = append(older, s)
+		}
+	}
+	candidates := append(fresh, older...)
+	winner := candidates[0]
+	if !slices.ContainsFunc(candidates, func(s *sentinel) bool { return s.view.epoch == noEpoch }) {
+		winner = slices.MaxFunc(candidates, func(a, b *sentinel) int { return cmp.Compare(a.view.epoch, b.view.epoch) })
+	}
+	others := slices.DeleteFunc(slices.Clone(e.sentinels), func(s *sentinel) bool { return s == winner })
+	e.sentinels = append([]*sentinel{winner}, others...)
+	return winner
+}
+
+// failure returns the error of a lookup without a reply. A timeout shows that the addresses may be right. A dead
+// sentinel must not hide that another one has refused the password.
+func (e *epochs) failure() error {
+	failed := slices.DeleteFunc(slices.Clone(e.sentinels), func(s *sentinel) bool { return s.err == nil })
+	if len(failed) == 0 {
+		return &net.OpError{Op: "dial", Net: "sentinel", Err: errors.New("SentinelAddrs is empty")}
+	}
+	index := slices.IndexFunc(failed, func(s *sentinel) bool { return isTimeout(s.err) })
+	if index < 0 {
+		index = max(0, slices.IndexFunc(failed, func(s *sentinel) bool { return isRefusal(s.err) }))
+	}
+	// As with any error of dialing, no command has reached a master.
+	return &net.OpError{Op: "dial", Net: "sentinel " + failed[index].address, Err: failed[index].err}
+}
+
+func (e *epochs) ask(life context.Context, s *sentinel) {
+	if s.client != nil && now() >= s.used.add(quiet) { // A proxy may have forgotten the connection.
+		s.disconnect()
+	}
+	reply, err := e.question(life, s)
+	s.used = now()
+	if err != nil && s.client != nil {
+		s.disconnect()
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s.isAsked = false
+	s.isSlow = now() > s.due
+	s.err = err
+	if err == nil {
+		s.view = reply
+		s.replied = now()
+		s.expiry = never
+	}
+	select {
+	case e.ended <- struct{}{}:
+	default: // The survey has not yet noticed an earlier end.
+	}
+}
+
+func (e *epochs) question(life context.Context, s *sentinel) (view, error) {
+	limit := quiet
+	if s.client == nil {
+		limit += e.options.DialTimeout // for the handshake
+		if err := e.connect(life, s); err != nil {
+			return view{}, err
+		}
+	}
+	silence := time.AfterFunc(limit, s.hangUp)
+	reply, err := e.readView(life, s.client)
+	if isSilent := !silence.Stop(); isSilent {
+		return view{}, os.ErrDeadlineExceeded
+	}
+	return reply, err
+}
+
+// readView reads the epoch first, so that no old address gets a new epoch. The address in SENTINEL MASTER changes only
+// at the end of a failover.
+func (e *epochs) readView(ctx context.Context, client *redis.SentinelClient) (view, error) {
+	fields, epochErr := client.Master(ctx, e.name).Result()
+	if epochErr != nil && code(epochErr) != "NOPERM" && code(epochErr) != "ERR" {
+		return view{}, epochErr
+	}
+	master, err := client.GetMasterAddrByName(ctx, e.name).Result()
+	if err != nil && err != redis.Nil {
+		return view{}, err
+	}
+	if len(master) != 2 {
+		return view{}, fmt.Errorf("it knows no master with the name %q", e.name)
+	}
+	if code(epochErr) == "NOPERM" {
+		e.warned.Do(func() { go e.log().Warn(epochWarning, "error", epochErr) })
+	}
+	epoch, err := strconv.ParseInt(fields["config-epoch"], 10, 64)
+	if err != nil {
+		epoch = noEpoch
+	}
+	return view{master: net.JoinHostPort(master[0], master[1]), epoch: epoch}, nil
+}
+
+// connect dials by itself, because go-redis would log each failure, and go on trying while no lock is in use.
+func (e *epochs) connect(life context.Context, s *sentinel) error {
+	dialing, cancel := context.WithTimeout(life, e.options.DialTimeout)
+	defer cancel()
+	conn, err := e.options.Dialer(dialing, "tcp", s.address)
+	if err != nil {
+		return err
+	}
+	options := *e.options
+	options.Addr = s.address
+	options.Dialer = dialOnce(func(context.Context, string, string) (net.Conn, error) { return conn, nil })
+	client := redis.NewSentinelClient(&options)
+	connected, hangUp := context.WithCancel(life)
+	context.AfterFunc(connected, func() {
+		_ = conn.Close()
+		_ = client.Close()
+	})
+	s.client = client
+	s.hangUp = hangUp
+	return nil
+}
+
+func (s *sentinel) disconnect() {
+	s.hangUp()
+	s.client = nil
+}

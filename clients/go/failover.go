@@ -1,0 +1,159 @@
+package redislock
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// errReplaced is the outcome of a command whose master has been replaced before its reply was used.
+var errReplaced = errors.New("redislock: the sentinels name another master")
+
+// NewFailover returns a [Client] for the master that the sentinels name. It asks all sentinels in SentinelAddrs, and
+// follows the one that knows of the latest failover. So it leaves a zone that is cut off, unlike [New] with a failover
+// client.
+//
+// The Client opens its own connections, and [Client.Close] closes them. Options for replicas have no effect, because
+// locks need the master. The default options apply to all locks of the Client.
+func NewFailover(options *redis.FailoverOptions, defaults ...Option) *Client {
+	f := &failover{options: masterOptions(*options)}
+	f.epochs = newEpochs(*options, f.options, newSettings("", defaults).log)
+	c := New(f, defaults...)
+	f.router = c.router
+	return c
+}
+
+// failover stands in for the user's go-redis client. It has a plain client for the present master.
+type failover struct {
+	// This field is nil, and only fills the interface. The package calls no other method than those below.
+	redis.UniversalClient
+	router  *router
+	options *redis.Options // of each master, apart from the address
+	epochs  *epochs
+
+	master atomic.Pointer[redis.Client] // nil until a sentinel has named one
+
+	mu          sync.Mutex         // orders a change of the master and Close
+	closeMaster context.CancelFunc // nil as long as master is
+}
+
+// masterOptions lets go-redis convert the options, so that those of its later versions apply too.
+func masterOptions(given redis.FailoverOptions) *redis.Options {
+	unused := given
+	unused.RouteByLatency = false
+	unused.RouteRandomly = false
+	unused.MinIdleConns = 0 // This client must not connect.
+	client := redis.NewFailoverClient(&unused)
+	defer client.Close()
+
+	options := *client.Options()
+	options.MinIdleConns = given.MinIdleConns
+	options.PushNotificationProcessor = given.PushNotificationProcessor
+	// go-redis has turned -1 into 0, which it would now take for its default.
+	options.ReadTimeout = given.ReadTimeout
+	options.WriteTimeout = given.WriteTimeout
+	options.MaxRetries = given.MaxRetries
+	options.Dialer = given.Dialer
+	if options.Dialer == nil { // The default of go-redis cannot cancel a connection with TLS.
+		dialer := &net.Dialer{Timeout: options.DialTimeout, KeepAlive: 5 * time.Minute}
+		options.Dialer = dialer.DialContext
+		if options.TLSConfig != nil {
+			options.Dialer = (&tls.Dialer{NetDialer: dialer, Config: options.TLSConfig}).DialContext
+		}
+	}
+	return &options
+}
+
+// findMaster asks the sentinels, and turns to the master that they name.
+func (f *failover) findMaster() (address string, err error) {
+	address, err = f.epochs.survey(f.router.life)
+	if err != nil {
+		return "", err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old := f.master.Load()
+	if f.router.life.Err() != nil || (old != nil && old.Options().Addr == address) {
+		return address, nil
+	}
+	client, closeClient := f.connect(address)
+	f.master.Store(client)
+	if old != nil {
+		f.closeMaster()
+	}
+	f.closeMaster = closeClient
+	return address, nil
+}
+
+// connect returns a client for one master. Closing it also ends its attempts to connect, so no command waits for a
+// master that has been replaced.
+func (f *failover) connect(address string) (client *redis.Client, closeClient context.CancelFunc) {
+	life, end := context.WithCancel(context.Background())
+	options := *f.options
+	options.Addr = address
+	options.NodeAddress = address
+	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(life, cancel)()
+		conn, err := f.options.Dialer(ctx, network, address)
+		if err != nil && life.Err() != nil { // go-redis would pause after an error, and try again.
+			return closedConn()
+		}
+		return conn, err
+	}
+	client = redis.NewClient(&options)
+	return client, func() {
+		end()
+		go client.Close() // Closing a connection can block.
+	}
+}
+
+// Process sends a command to the present master.
+func (f *failover) Process(ctx context.Context, cmd redis.Cmder) error {
+	err := f.send(ctx, cmd)
+	cmd.SetErr(err)
+	return err
+}
+
+func (f *failover) send(ctx context.Context, cmd redis.Cmder) error {
+	if f.master.Load() == nil {
+		err := f.router.sentinels.awaitFirstLookup(ctx)
+		if f.master.Load() == nil {
+			return cmp.Or(err, redis.ErrClosed)
+		}
+	}
+	master := f.master.Load()
+	if f.router.life.Err() != nil { // Work that ends long after Close still releases its lock.
+		client, closeClient := f.connect(master.Options().Addr)
+		defer closeClient()
+		return client.Process(ctx, cmd)
+	}
+	err := master.Process(ctx, cmd)
+	if f.master.Load() == master {
+		return err
+	}
+	// Only a guarded command needs to know what a replaced master has done.
+	isAnswered := err == nil || isRefusal(err)
+	if isAnswered && cmd.Name() == "lock.guard" {
+		return err
+	}
+	return errReplaced
+}
+
+// Close closes the connections. The router has ended before.
+func (f *failover) Close() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closeMaster != nil {
+		f.closeMaster()
+	}
+	return nil
+}
