@@ -1,6 +1,7 @@
 //! Finds the servers behind an address, and sends them an operator's commands.
 
 mod login;
+mod sentinels;
 
 pub use login::PASSWORD_CURE;
 
@@ -117,26 +118,19 @@ pub fn beside(known: &ConnectionInfo, name: &str, number: u16) -> ConnectionInfo
     known.clone().set_addr(address)
 }
 
-/// Returns all servers that grant locks, according to the first host that replies.
+/// Returns all servers that grant locks, according to the sentinels or the first host that replies.
 pub fn find_masters(address: &Address) -> Result<Vec<ConnectionInfo>> {
-    let ask = |host: &ConnectionInfo| match &address.kind {
-        Kind::Majority => Ok(address.hosts.clone()),
-        Kind::Single | Kind::Cluster => masters_of_cluster(host),
+    match &address.kind {
+        Kind::Majority => return Ok(address.hosts.clone()),
         Kind::Sentinel { name, login } => {
-            let mut sentinel =
-                Server::connect_to_sentinel(&host.clone().set_redis_settings(login.clone()))?;
-            let master: Option<(String, u16)> =
-                sentinel.call(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name))?;
-            let unknown = format!("{}: the sentinel knows no master '{name}'", sentinel.name);
-            let (name, port) = master.ok_or(Failure::new(NO_SERVER, unknown))?;
-            Ok(vec![beside(host, &name, port)])
+            return Ok(vec![sentinels::find_master(&address.hosts, name, login)?]);
         }
-    };
-    let mut found = ask(&address.hosts[0]);
+        Kind::Single | Kind::Cluster => {}
+    }
+    let mut found = masters_of_cluster(&address.hosts[0]);
     for host in &address.hosts[1..] {
         let Err(before) = found else { return found };
-        // A dead host must not hide that another one has refused the password.
-        found = ask(host).map_err(|next| if login::has_failed(&before) { before } else { next });
+        found = masters_of_cluster(host).map_err(|next| login::more_telling(before, next));
     }
     found
 }

@@ -77,3 +77,8 @@ fn flaw(password: &str) -> &'static str {
 pub fn has_failed(failure: &Failure) -> bool {
     failure.message.contains(FAILED)
 }
+
+/// A dead host must not hide that another one has refused the password.
+pub fn more_telling(before: Failure, next: Failure) -> Failure {
+    if has_failed(&before) { before } else { next }
+}

@@ -389,10 +389,7 @@ impl Router {
         if let Topology::Sentinel(sentinels) = &self.topology {
             let mut sentinels = sentinels.lock().await;
             let sentinels = sentinels.as_mut().ok_or_else(Error::closed)?;
-            return self.follow(match _reason {
-                Reason::Trouble => sentinels.find_master().await,
-                Reason::Check => sentinels.check_master().await,
-            });
+            return self.follow(sentinels.find_master(_reason == Reason::Trouble).await);
         }
         let nodes = lock(&self.nodes).clone();
         let view = ask_in_turn(nodes).await?;

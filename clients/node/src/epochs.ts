@@ -1,0 +1,109 @@
+// Asks all sentinels. One that is cut off from the others names the old master for ever, so the largest epoch wins.
+
+import type { SentinelGroup, Transport } from './drivers/driver';
+import { hasCode, isRefusal, textOf } from './errors';
+import { ignore, NEVER, now, within } from './time';
+
+/** After the first reply, a lookup awaits the other sentinels for this long. A later reply counts in the next lookup. */
+const OTHERS_MS = 250;
+/** A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can reset the epochs. */
+const STANDS_MS = 10_000;
+
+/** What a sentinel has said. */
+interface View {
+  sentinel: string;
+  master: string;
+  /** Grows with each failover of which the sentinel knows. It is missing if the sentinel does not tell it. */
+  epoch: number | undefined;
+  at: number;
+  /** Is NEVER, unless a later question has no reply. */
+  expiry: number;
+}
+
+interface Question {
+  reply: Promise<void>;
+  /** When the lookup stops waiting for the reply. */
+  due: number;
+  /** No lookup awaits a sentinel whose previous question has ended after its time. */
+  isAwaited: boolean;
+}
+
+/** Runs commands on a connection to the sentinel. */
+type Use = <T>(sentinel: string, send: (transport: Transport) => Promise<T>) => Promise<T>;
+
+/** The clients return the reply to SENTINEL MASTER as a list or as an object. */
+function epochIn(reply: unknown): number | undefined {
+  const fields: unknown[] = Array.isArray(reply) ? reply : Object.entries(reply ?? {}).flat();
+  const index = fields.indexOf('config-epoch');
+  return index < 0 ? undefined : Number(fields[index + 1]);
+}
+
+export class Epochs {
+  private readonly views = new Map<string, View>();
+  /** A sentinel gets no further question while one is open. */
+  private readonly questions = new Map<string, Question>();
+  private readonly slow = new Set<string>();
+  /** The last winner also wins among equal epochs, because the others may lag behind it. */
+  private preferred?: string;
+  private hasWarned = false;
+
+  constructor(private readonly group: SentinelGroup, private readonly use: Use, private readonly warn: (text: string) => void) {}
+
+  /** Returns the address of the master, or fails if no sentinel replies. */
+  async survey(): Promise<string> {
+    const begun = now();
+    const sentinels = [...new Set([...(this.preferred ? [this.preferred] : []), ...this.group.nodes()])];
+    const asked = sentinels.filter((sentinel) => !this.questions.has(sentinel)).map((sentinel) => this.begin(sentinel));
+    await Promise.any([...this.questions.values()].map(({ reply }) => reply));
+
+    for (const question of asked) question.due = now() + OTHERS_MS;
+    const others = asked.filter(({ isAwaited }) => isAwaited).map(({ reply }) => reply);
+    await within(OTHERS_MS, Promise.allSettled(others)).catch(ignore);
+
+    const winner = this.choose(sentinels, begun);
+    this.preferred = winner.sentinel;
+    return winner.master;
+  }
+
+  /** If one sentinel does not tell its epoch, none counts. Among equals, a reply to this lookup wins. */
+  private choose(sentinels: string[], begun: number): View {
+    const views = [...new Set([...sentinels, ...this.views.keys()])].flatMap((sentinel) => this.views.get(sentinel) ?? []);
+    const fresh = views.filter(({ at }) => at >= begun);
+    const older = views.filter(({ sentinel, at, expiry }) => at < begun && now() < expiry && sentinels.includes(sentinel));
+    const candidates = [...fresh, ...older];
+    const haveEpochs = candidates.every(({ epoch }) => epoch !== undefined);
+    return candidates.reduce((best, view) => (haveEpochs && Number(view.epoch) > Number(best.epoch) ? view : best));
+  }
+
+  private begin(sentinel: string): Question {
+    const view = this.views.get(sentinel);
+    if (view) view.expiry = Math.min(view.expiry, now() + STANDS_MS);
+    const reply = this.ask(sentinel).finally(() => {
+      this.questions.delete(sentinel);
+      if (now() > question.due) this.slow.add(sentinel);
+      else this.slow.delete(sentinel);
+    });
+    const question: Question = { reply, due: NEVER, isAwaited: !this.slow.has(sentinel) };
+    this.questions.set(sentinel, question);
+    return question;
+  }
+
+  /** The epoch comes first, so that no old address gets a new epoch. The address in SENTINEL MASTER changes only later. */
+  private async ask(sentinel: string): Promise<void> {
+    const { name } = this.group;
+    const [fields, address] = await this.use(sentinel, (transport) => Promise.all([
+      transport.send(['sentinel', 'master', name]).catch((error: unknown) => this.onEpochError(error)),
+      transport.send(['sentinel', 'get-master-addr-by-name', name]),
+    ]));
+    if (!Array.isArray(address)) throw new Error(`the sentinel ${sentinel} knows no master with the name ${name}`);
+    const master = this.group.translate(address.join(':')); // The reply is a host and a port.
+    this.views.set(sentinel, { sentinel, master, epoch: epochIn(fields), at: now(), expiry: NEVER });
+  }
+
+  private onEpochError(error: unknown): void {
+    if (!isRefusal(error)) throw error;
+    if (this.hasWarned || !hasCode(error, 'NOPERM')) return;
+    this.hasWarned = true;
+    this.warn(`a sentinel denies its epoch, so the locks can follow a sentinel that is cut off: ${textOf(error)}`);
+  }
+}

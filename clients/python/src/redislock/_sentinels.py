@@ -1,0 +1,219 @@
+"""Asks all sentinels. One that is cut off from the others names the old master for ever, so the largest epoch wins."""
+
+import copy
+import math
+import threading
+from collections.abc import Callable, Generator
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+from ._attempt import Attempt, StillOpening
+from ._client import REPLY_TIMEOUT, Address, Connector, PrivateLoop
+from ._clock import LONG_AGO, now
+from ._connection import TROUBLE_PAUSE
+from ._errors import is_timeout
+from ._topology import MAX_REPLY_AGE, Topology
+
+MAX_FAILURE_AGE = 10.0  # For this long after a failed search, requests do not wait for the sentinels.
+OTHERS_TIME = 0.25  # for the other sentinels after the first reply; a later reply counts in the next search
+# A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can reset
+# the epochs.
+STANDS_TIME = 10.0
+
+
+class _View(NamedTuple):
+    """What a sentinel has said."""
+
+    epoch: int  # grows with each failover of which the sentinel knows
+    master: Address | Exception  # The library refuses a master that is down, but its epoch still counts.
+    at: float
+
+
+class _Sentinel:
+    """One sentinel, and the package's connection to it."""
+
+    def __init__(self, connector: Connector, client: Any, master_pool: Any) -> None:
+        pool = client.connection_pool
+        own_pool = type(pool)(connection_class=pool.connection_class, **connector.settings_of(pool))
+        self._client = type(client)(connection_pool=own_pool)
+        self._name = master_pool.service_name
+        # SENTINEL REMOVE or MONITOR can come between two commands of a query.
+        self._unknown = partial(connector.library.ConnectionError, f"the sentinel knows no master {self._name!r}")
+        # The copy applies the client's own rules for a master, but asks only this sentinel.
+        self._manager = copy.copy(master_pool.sentinel_manager)
+        self._manager.sentinels = [self._client]
+        self._loop: PrivateLoop | None = None  # exists while the connection may be open
+        self._mutex = threading.Lock()
+        self.has_seen_outage = False
+
+        # Only a search uses these.
+        self.query: Attempt[_View] | None = None  # until a search has noticed its end
+        self.due = math.inf  # when the search stops waiting for the query
+        self.is_slow = False  # The last query has ended after that time, so no search awaits the next.
+        self.view = _View(-1, (), LONG_AGO)
+        self.expiry = LONG_AGO  # of the view; infinite, unless a later query has no reply
+        self.error: Exception | None = None  # of the last query
+
+    def notice_end(self) -> None:
+        """Takes over the outcome of the query, if it has ended."""
+        query = self.query
+        if not query or not query.ended_at:
+            return
+        self.query = None
+        self.is_slow = query.ended_at > self.due
+        self.error = query.error
+        if not query.error:
+            self.view = query.result
+            self.expiry = math.inf
+
+    def ask(self) -> _View:
+        with self._mutex:
+            self._loop = self._loop or PrivateLoop()
+            return self._ask(self._loop.finish)
+
+    def _ask(self, finish: Callable[[Any], Any]) -> _View:
+        """The library reads SENTINEL MASTERS, which names the old master until all replicas follow the new one."""
+        try:
+            # The epoch comes first, so that no old address gets a new epoch.
+            listing = finish(self._client.sentinel_masters()).get(self._name)
+            named = finish(self._client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self._name))
+            if not listing or not named:
+                raise self._unknown()
+        except Exception as error:
+            if not is_timeout(error):
+                finish(self._manager.discover_master(self._name))  # Raises the error that the client would.
+            raise
+        epoch = int(listing.get("config-epoch", 0))
+        try:
+            host, _ = finish(self._manager.discover_master(self._name))
+        except Exception as error:
+            # The library has one error for a wrong name and for a master that is down.
+            self.has_seen_outage |= listing["is_sdown"]
+            return _View(epoch, error, now())
+        named_host = self._client.get_encoder().decode(named[0], force=True)
+        if host in (named_host, listing["ip"]):
+            return _View(epoch, (named_host, int(named[1])), now())
+        # With force_master_ip, the library returns a host that the sentinel does not list. So does a failover just now.
+        if finish(self._client.sentinel_masters()).get(self._name, {}).get("ip") == host:
+            host = named_host
+        return _View(epoch, (host, int(named[1])), now())
+
+    def disconnect(self) -> None:
+        """Does nothing while a query is open."""
+        if not self._mutex.acquire(blocking=False):
+            return
+        try:
+            loop = self._loop
+            if loop:
+                self._loop = None
+                with closing(loop), suppress(Exception):  # A silent sentinel can make the library raise.
+                    loop.finish(self._client.connection_pool.disconnect())
+        finally:
+            self._mutex.release()
+
+
+class Sentinels(Topology):
+    """The master that Sentinel names."""
+
+    def __init__(self, connector: Connector, depose: Callable[[Address], None]) -> None:
+        super().__init__(connector, depose)
+        self._master: Address | None = None
+        pool = connector.client.connection_pool
+        self._sentinels = [_Sentinel(connector, client, pool) for client in pool.sentinel_manager.sentinels]
+        self._stays_connected = False
+
+    @property
+    def has_seen_outage(self) -> bool:
+        return any(sentinel.has_seen_outage for sentinel in self._sentinels)
+
+    @property
+    def is_stale(self) -> bool:
+        if not self._master:
+            return False
+        max_age = MAX_FAILURE_AGE if self._failure else MAX_REPLY_AGE
+        return now() >= self.searched_at + max_age
+
+    def last(self, key: bytes) -> Address | None:
+        return self._master
+
+    def refresh(self) -> None:
+        with self._mutex:
+            if now() >= self.searched_at + TROUBLE_PAUSE:
+                self._update()
+
+    @contextmanager
+    def stay_connected(self) -> Generator[None]:
+        """Keeps the connections to the sentinels open between searches. Otherwise each query closes its own."""
+        self._stays_connected = True
+        try:
+            yield
+        finally:
+            with self._mutex:
+                self._stays_connected = False
+                for sentinel in self._sentinels:
+                    sentinel.disconnect()
+
+    def _search(self) -> set[Address]:
+        begun = now()
+        for sentinel in self._sentinels:
+            sentinel.notice_end()
+        # Slow sentinels may always reply between two searches. So after a failed search, such a reply is enough.
+        fresh_from = max(self.searched_at, begun - MAX_REPLY_AGE) if self._failure else begun
+        asked = [sentinel for sentinel in self._sentinels if not sentinel.query]
+        for sentinel in asked:
+            self._begin_query(sentinel)
+
+        def has_reply() -> bool:
+            return any(sentinel.view.at >= fresh_from for sentinel in self._sentinels)
+
+        self._wait(begun + REPLY_TIMEOUT, lambda: has_reply() or not any(it.query for it in self._sentinels))
+        if not has_reply():
+            raise self._reason_for_no_reply()
+        due = now() + OTHERS_TIME
+        for sentinel in asked:
+            sentinel.due = due
+        self._wait(due, lambda: all(not sentinel.query or sentinel.is_slow for sentinel in asked))
+
+        master = self._choose(begun).view.master
+        if isinstance(master, Exception):
+            raise master
+        self._master = master
+        return {master}
+
+    def _choose(self, begun: float) -> _Sentinel:
+        def rank(sentinel: _Sentinel) -> tuple[int, bool, bool]:
+            view = sentinel.view
+            return view.epoch, view.at >= begun, not isinstance(view.master, Exception)
+
+        winner = max((sentinel for sentinel in self._sentinels if begun < sentinel.expiry), key=rank)
+        # Among equals, this one wins from now on, because the others may lag behind it.
+        self._sentinels = sorted(self._sentinels, key=lambda other: other is not winner)
+        return winner
+
+    def _reason_for_no_reply(self) -> Exception:
+        if any(sentinel.query for sentinel in self._sentinels):
+            return StillOpening()
+        errors = [sentinel.error for sentinel in self._sentinels if sentinel.error]
+        return next(filter(is_timeout, errors), errors[-1])  # A slow sentinel shows that the addresses may be right.
+
+    def _wait(self, end: float, is_over: Callable[[], bool]) -> None:
+        while True:
+            for sentinel in self._sentinels:
+                sentinel.notice_end()
+            if is_over() or now() >= end:
+                return
+            self._replied.wait(end - now())
+
+    def _begin_query(self, sentinel: _Sentinel) -> None:
+        sentinel.due = math.inf
+        sentinel.expiry = min(sentinel.expiry, now() + STANDS_TIME)
+        sentinel.query = Attempt(partial(self._ask, sentinel), self._replied.set)
+        sentinel.query.start()
+
+    def _ask(self, sentinel: _Sentinel) -> _View:
+        try:
+            return sentinel.ask()
+        finally:
+            if not self._stays_connected:
+                sentinel.disconnect()

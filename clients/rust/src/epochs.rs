@@ -1,0 +1,273 @@
+//! Asks all sentinels. One that is cut off from the others names the old master for ever, so the
+//! largest `config-epoch` wins.
+
+use crate::clock::BootTime;
+use crate::cluster::beside;
+use crate::connection::{Connection, MAX_LOOKUP};
+use crate::error::Error;
+use crate::mutex::lock;
+use redis::{Cmd, ConnectionInfo, FromRedisValue};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::timeout;
+
+/// How long a lookup awaits the other sentinels after the first reply. A later reply counts in the
+/// next lookup.
+const OTHERS_TIME: Duration = Duration::from_millis(250);
+/// How long a view counts after its sentinel has stopped answering. There is a limit, because an
+/// operator can reset the epochs.
+const STANDS_TIME: Duration = Duration::from_secs(10);
+/// The pause between two requests for the list of the sentinels.
+const LISTING_PAUSE: Duration = Duration::from_secs(10);
+
+type Fields = HashMap<String, String>;
+
+/// What a sentinel has said.
+#[derive(Clone)]
+pub(crate) struct View {
+    pub master: ConnectionInfo,
+    /// The master in SENTINEL MASTERS, which changes only at the end of a failover.
+    pub listed: ConnectionInfo,
+    /// Grows with each failover of which the sentinel knows.
+    epoch: u64,
+    at: BootTime,
+}
+
+/// The master about which the sentinels are asked.
+#[derive(Clone)]
+pub(crate) struct Subject {
+    pub name: String,
+    /// A master, with the login and the certificates that all masters use.
+    pub model: ConnectionInfo,
+}
+
+#[derive(Default)]
+pub(crate) struct Epochs {
+    /// The last winner comes first. It also wins among equal epochs, because the others may lag
+    /// behind it.
+    sentinels: Vec<Arc<Sentinel>>,
+    /// The sentinel that the user's client has named. The others come from its list.
+    given: Option<Arc<Sentinel>>,
+    next_listing: Option<BootTime>,
+    has_warned: bool,
+}
+
+impl Epochs {
+    /// Adds a sentinel of the user's client, and those that it lists.
+    pub async fn learn(&mut self, server: ConnectionInfo, open: Connection, subject: Subject) {
+        let given = self.find_or_add(server, &subject);
+        lock(&given.state).connection = Some(Arc::new(open));
+        self.given = Some(Arc::clone(&given));
+        self.list_others(&given).await;
+    }
+
+    /// Returns whether there are views to compare.
+    pub fn has_several_views(&self) -> bool {
+        self.sentinels.iter().filter_map(|sentinel| sentinel.view()).count() > 1
+    }
+
+    pub fn forget(&mut self) {
+        self.sentinels.clear();
+        self.given = None;
+    }
+
+    /// Asks the sentinels. Returns `None` if none of them replies.
+    pub async fn survey(&mut self) -> Option<View> {
+        let begun = BootTime::now();
+        let (on_end, mut ends) = unbounded_channel();
+        let asked = self.sentinels.iter().filter(|sentinel| sentinel.begin_question(&on_end));
+        let asked = Vec::from_iter(asked.cloned());
+        drop(on_end);
+        while !self.sentinels.iter().any(|sentinel| sentinel.has_replied_since(begun)) {
+            ends.recv().await?;
+        }
+
+        for sentinel in &asked {
+            lock(&sentinel.state).due = Some(BootTime::now() + OTHERS_TIME);
+        }
+        let others = async {
+            while asked.iter().any(|sentinel| sentinel.is_awaited()) {
+                ends.recv().await?;
+            }
+            Some(())
+        };
+        let _ = timeout(OTHERS_TIME, others).await;
+
+        let view = self.choose(begun);
+        if self.next_listing.is_none_or(BootTime::is_over) {
+            // Another sentinel could list the given one by a second name.
+            let mut sources = self.given.iter().chain(&self.sentinels);
+            let source = sources.find(|sentinel| sentinel.has_replied_since(begun)).cloned();
+            if let Some(source) = source {
+                self.list_others(&source).await;
+            }
+        }
+        view
+    }
+
+    /// Returns the view with the largest epoch. Among equals, one that is newer than `begun` wins.
+    pub fn choose(&mut self, begun: BootTime) -> Option<View> {
+        let views = self.sentinels.iter().enumerate();
+        let views = views.filter_map(|(index, sentinel)| Some((index, sentinel.view()?)));
+        // `max_by_key` returns the last of equals.
+        let (index, view) = views.rev().max_by_key(|(_, view)| (view.epoch, view.at >= begun))?;
+        self.sentinels.rotate_left(index);
+        Some(view)
+    }
+
+    fn find_or_add(&mut self, server: ConnectionInfo, subject: &Subject) -> Arc<Sentinel> {
+        let known = self.sentinels.iter().find(|known| known.server.addr() == server.addr());
+        known.cloned().unwrap_or_else(|| {
+            let state = Mutex::default();
+            let sentinel = Arc::new(Sentinel { server, subject: subject.clone(), state });
+            self.sentinels.push(Arc::clone(&sentinel));
+            sentinel
+        })
+    }
+
+    /// `SentinelClient` does not tell its sentinels, so one of them has to.
+    async fn list_others(&mut self, source: &Sentinel) {
+        self.next_listing = Some(BootTime::now() + LISTING_PAUSE);
+        let Some(connection) = lock(&source.state).connection.clone() else { return };
+        let mut command = redis::cmd("SENTINEL");
+        command.arg("SENTINELS").arg(&source.subject.name);
+        let others: Vec<Fields> = match connection.call(&command, MAX_LOOKUP).await {
+            Ok(reply) => Vec::from_redis_value(reply).unwrap_or_default(),
+            Err(error) => return self.warn_of_denial(&error),
+        };
+        let others = Vec::from_iter(others.iter().filter_map(|it| address_in(it, &source.server)));
+        let given = self.given.as_ref();
+        self.sentinels.retain(|known| {
+            let is_listed = others.iter().any(|other| other.addr() == known.server.addr());
+            is_listed || known.view().is_some() || given.is_some_and(|it| Arc::ptr_eq(it, known))
+        });
+        for other in others {
+            self.find_or_add(other, &source.subject);
+        }
+    }
+
+    fn warn_of_denial(&mut self, error: &Error) {
+        if error.code() == Some("NOPERM") && !self.has_warned {
+            self.has_warned = true;
+            log::warn!(
+                "a sentinel does not list the others, so the locks can follow a sentinel that is \
+                 cut off: {error}"
+            );
+        }
+    }
+}
+
+struct Sentinel {
+    server: ConnectionInfo,
+    subject: Subject,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    connection: Option<Arc<Connection>>,
+    view: Option<View>,
+    /// The end of the view, if a later question has no reply.
+    expiry: Option<BootTime>,
+    /// The sentinel gets no further question while one is open.
+    question: Option<tokio::task::JoinHandle<()>>,
+    /// When the lookup stops waiting for the open question.
+    due: Option<BootTime>,
+    /// Whether the last question has ended after that time. No lookup then awaits the next.
+    is_slow: bool,
+}
+
+impl State {
+    /// A question also ends with its runtime.
+    fn is_asked(&self) -> bool {
+        self.question.as_ref().is_some_and(|task| !task.is_finished())
+    }
+}
+
+impl Sentinel {
+    fn view(&self) -> Option<View> {
+        let state = lock(&self.state);
+        state.view.clone().filter(|_| !state.expiry.is_some_and(BootTime::is_over))
+    }
+
+    fn has_replied_since(&self, time: BootTime) -> bool {
+        lock(&self.state).view.as_ref().is_some_and(|view| view.at >= time)
+    }
+
+    fn is_awaited(&self) -> bool {
+        let state = lock(&self.state);
+        state.is_asked() && !state.is_slow
+    }
+
+    /// Returns false if a question is open already.
+    fn begin_question(self: &Arc<Self>, on_end: &UnboundedSender<()>) -> bool {
+        let mut state = lock(&self.state);
+        if state.is_asked() {
+            return false;
+        }
+        state.due = None;
+        state.expiry.get_or_insert(BootTime::now() + STANDS_TIME);
+        let (sentinel, on_end) = (Arc::clone(self), on_end.clone());
+        state.question = Some(tokio::spawn(async move {
+            let view = sentinel.ask().await;
+            sentinel.end_question(view);
+            let _ = on_end.send(());
+        }));
+        true
+    }
+
+    fn end_question(&self, view: Option<View>) {
+        let mut state = lock(&self.state);
+        state.question = None;
+        state.is_slow = state.due.is_some_and(BootTime::is_over);
+        if view.is_some() {
+            state.view = view;
+            state.expiry = None;
+        } else {
+            state.connection = None;
+        }
+    }
+
+    /// The epoch comes first, so that no old address gets a new epoch.
+    async fn ask(&self) -> Option<View> {
+        let Subject { name, model } = &self.subject;
+        let connection = self.connection().await?;
+        let masters = masters(&connection).await?;
+        let fields = masters.iter().find(|fields| fields.get("name") == Some(name))?;
+        let epoch = fields.get("config-epoch").and_then(|it| it.parse().ok()).unwrap_or(0);
+        let mut command = redis::cmd("SENTINEL");
+        command.arg("GET-MASTER-ADDR-BY-NAME").arg(name);
+        let (host, port): (String, u16) = query(&connection, &command).await?;
+        let master = beside(model, &host, port)?;
+        Some(View { master, listed: address_in(fields, model)?, epoch, at: BootTime::now() })
+    }
+
+    async fn connection(&self) -> Option<Arc<Connection>> {
+        let kept = lock(&self.state).connection.clone();
+        if let Some(connection) = kept.filter(|it| it.is_usable()) {
+            return Some(connection);
+        }
+        let connection = Arc::new(open(&self.server).await?);
+        lock(&self.state).connection = Some(Arc::clone(&connection));
+        Some(connection)
+    }
+}
+
+pub(crate) async fn open(sentinel: &ConnectionInfo) -> Option<Connection> {
+    timeout(MAX_LOOKUP, Connection::open(sentinel, |_| {})).await.ok()?.ok()
+}
+
+pub(crate) async fn masters(connection: &Connection) -> Option<Vec<Fields>> {
+    query(connection, redis::cmd("SENTINEL").arg("MASTERS")).await
+}
+
+/// Returns the server that the fields describe, with the login and the certificates of `model`.
+pub(crate) fn address_in(fields: &Fields, model: &ConnectionInfo) -> Option<ConnectionInfo> {
+    beside(model, fields.get("ip")?, fields.get("port")?.parse().ok()?)
+}
+
+async fn query<T: FromRedisValue>(connection: &Connection, command: &Cmd) -> Option<T> {
+    T::from_redis_value(connection.call(command, MAX_LOOKUP).await.ok()?).ok()
+}
