@@ -1,0 +1,150 @@
+package io.github.redislock;
+
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.List;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Asks all sentinels. One that is cut off from the others names the old master for ever, so the largest config-epoch
+ * wins. It lives in the loop.
+ */
+final class Epochs {
+    /** After the first reply, a lookup awaits the others for this long. A later reply counts in the next lookup. */
+    private static final int OTHERS_MS = 250;
+    /**
+     * A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can
+     * reset the epochs.
+     */
+    private static final int STANDS_MS = 10_000;
+    /** The epoch of a sentinel that does not tell it. */
+    private static final long NO_EPOCH = -1;
+
+    /** What one sentinel has said, and its open question. */
+    private static final class View {
+        final Sentinel sentinel;
+        String master = "";
+        long epoch;
+        double repliedAt = -Loop.NEVER;
+        /** Is NEVER after a reply, until a question has none. */
+        double expiry = -Loop.NEVER;
+
+        /** The sentinel gets no further question while one is open. */
+        boolean isAsked;
+        /** When the lookup stops waiting for the open question. */
+        double due;
+        /** Whether the last question has ended after that time. No lookup then awaits the next. */
+        boolean isSlow;
+
+        View(Sentinel sentinel) {
+            this.sentinel = sentinel;
+        }
+    }
+
+    private final Router router;
+    private final String name;
+    /** The last winner comes first. It also wins among equal epochs, because the others may lag behind it. */
+    private final List<View> views = new ArrayList<>();
+
+    private @Nullable Survey survey;
+    private boolean hasWarned;
+
+    Epochs(Router router, String name, List<Connection.Opener> openers) {
+        this.router = router;
+        this.name = name;
+        for (Connection.Opener opener : openers) views.add(new View(new Sentinel(router, opener)));
+    }
+
+    /** Calls `then` once, with the address of the master or an error. Only one survey may run at a time. */
+    void survey(Consumer<Reply> then) {
+        var next = new Survey(then);
+        survey = next;
+        next.asked.forEach(this::ask);
+    }
+
+    void close() {
+        for (View view : views) view.sentinel.close();
+    }
+
+    /** The epoch comes first, so that no old address gets a new epoch. The address in SENTINEL MASTER changes later. */
+    private void ask(View view) {
+        view.isAsked = true;
+        view.due = Loop.NEVER;
+        view.expiry = Math.min(view.expiry, Loop.now() + STANDS_MS);
+        view.sentinel.send(List.of("SENTINEL", "MASTER", name), fields -> {
+            if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, fields, fields);
+            else view.sentinel.askForMaster(name, address -> onEnd(view, fields, address));
+        });
+    }
+
+    private void onEnd(View view, Reply fields, Reply address) {
+        view.isAsked = false;
+        view.isSlow = Loop.now() > view.due;
+        if (address.value() instanceof String master) {
+            view.master = master;
+            view.epoch = epochIn(fields);
+            view.repliedAt = Loop.now();
+            view.expiry = Loop.NEVER;
+        }
+        if (survey != null) survey.onEnd(address);
+    }
+
+    private long epochIn(Reply fields) {
+        if (fields.is("NOPERM") && !hasWarned) {
+            hasWarned = true;
+            router.loop.warn(
+                    "a sentinel denies its epoch, so the locks can follow a sentinel that is cut off: {}",
+                    fields.text());
+        }
+        Object epoch = Reply.fieldsOf(fields.value()).get("config-epoch");
+        return epoch instanceof String digits && digits.matches("\\d{1,18}") ? Long.parseLong(digits) : NO_EPOCH;
+    }
+
+    /** One lookup, from its questions to its choice. */
+    private final class Survey {
+        final List<View> asked = views.stream().filter(view -> !view.isAsked).toList();
+
+        private final Consumer<Reply> then;
+        private final double begun = Loop.now();
+        private final Loop.ReplyTimer others = router.loop.new ReplyTimer(this::choose);
+        private boolean hasAddress;
+        /** A timeout stays, because it shows that the addresses may be right. */
+        private Reply failure = Reply.OK;
+
+        Survey(Consumer<Reply> then) {
+            this.then = then;
+        }
+
+        void onEnd(Reply reply) {
+            if (reply.failed()) {
+                if (!failure.isTimeout()) failure = reply;
+            } else if (!hasAddress) {
+                hasAddress = true;
+                double due = Loop.now() + OTHERS_MS;
+                for (View view : asked) view.due = due;
+                others.set(due);
+            }
+            if (hasAddress && asked.stream().allMatch(view -> !view.isAsked || view.isSlow)) choose();
+            else if (views.stream().noneMatch(view -> view.isAsked)) finish(failure);
+        }
+
+        /** If one sentinel does not tell its epoch, none counts. Among equals, a reply to this lookup wins. */
+        private void choose() {
+            List<View> candidates =
+                    views.stream().filter(view -> begun < view.expiry).toList();
+            boolean haveEpochs = candidates.stream().noneMatch(view -> view.epoch == NO_EPOCH);
+            Comparator<View> byEpoch = Comparator.comparingLong(view -> haveEpochs ? view.epoch : 0);
+            View winner = Collections.max(candidates, byEpoch.thenComparing(view -> view.repliedAt >= begun));
+            Collections.rotate(views, -views.indexOf(winner));
+            finish(new Reply(winner.master, null));
+        }
+
+        private void finish(Reply reply) {
+            survey = null;
+            others.set(Loop.NEVER);
+            then.accept(reply);
+        }
+    }
+}
