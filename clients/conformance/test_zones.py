@@ -22,6 +22,8 @@ def keeper(scene: Scene, ttl: int = TTL_MS) -> Process:
     worker = scene.worker()
     worker.send(f"keep count={HELD} key={{k}}kept# ttl={ttl}")
     worker.read("kept ok")
+    scene.settle()
+    time.sleep(1)  # A first extension that meets the cut would make the package look for the master early.
     return worker
 
 

@@ -4,7 +4,7 @@ import { type AddressInfo, createConnection, createServer, type Socket } from 'n
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster, Redis } from 'ioredis';
-import { createClient, createSentinel } from 'redis';
+import { createClient, createCluster, createMultiDbClient, createSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
 import { aborted, eventually, LONG, suite, times } from './scene';
@@ -148,6 +148,32 @@ suite('node-redis', {
       await times(2, () => locks.using('k', () => sleep(100)));
     }
     await eventually('only the client stays subscribed', () => subscribers === 1);
+  },
+
+  async 'a client of several databases is refused'(scene) {
+    const { port } = await scene.server();
+    const { client } = createMultiDbClient({ databases: [{ options: { socket: { host, port } } }] });
+    assert.throws(() => new Locks(client), /createMultiDbClient/);
+  },
+
+  async 'nodeAddressMap applies to a new master of a cluster'(scene) {
+    const settings = ['cluster-enabled yes', 'cluster-port {port2}', 'repl-diskless-sync-delay 0'];
+    const announced = ['cluster-announce-hostname announced.invalid', 'cluster-preferred-endpoint-type hostname'];
+    const [old, next] = [await scene.server(...settings, ...announced), await scene.server(...settings, ...announced)];
+    await old.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383);
+    await old.redis.call('CLUSTER', 'MEET', host, next.port, next.port + 1);
+    const id = await old.redis.cluster('MYID');
+    await eventually('a replica', () => next.redis.cluster('REPLICATE', id).catch(ignore));
+    await eventually('the replica follows', async () => (await next.redis.role())[3] === 'connected');
+    await eventually('the master knows it', async () => String(await old.redis.cluster('NODES')).includes('slave'));
+    await eventually('the cluster is up', async () => (await old.redis.cluster('INFO')).includes('state:ok'));
+    const nodeAddressMap = (address: string) => ({ host, port: Number(address.split(':')[1]) });
+    const client = createCluster({ rootNodes: [{ socket: { host, port: old.port } }], nodeAddressMap });
+    await client.on('error', ignore).connect();
+    scene.cleanups.push(() => client.destroy());
+    await next.redis.cluster('FAILOVER');
+    await eventually('the old master steps down', async () => (await old.redis.role())[0] === 'slave');
+    assert.equal(await new Locks(client).using('k', { wait: 20_000 }, () => next.redis.exists('k')), 1);
   },
 }, ['node-redis']);
 

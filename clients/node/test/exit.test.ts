@@ -54,6 +54,27 @@ suite('the end of the process', {
   },
 });
 
+suite('the end of the process with ioredis', {
+  async 'the host and port that a Connector replaces get no password'(scene) {
+    const [server, bystander] = [await scene.server(), await scene.server()];
+    const program = scene.node(`
+      import { connect } from 'node:net';
+      import { AbstractConnector, Redis } from 'ioredis';
+      import { Locks } from 'redis-lock-client';
+      class Connector extends AbstractConnector {
+        async connect() {
+          this.connecting = true;
+          return (this.stream = connect(${server.port}, '${host}'));
+        }
+      }
+      const client = new Redis({ Connector, host: '${host}', port: ${bystander.port}, username: 'default', password: 'secret' });
+      await new Locks(client).acquire('k');
+      process.exit();`);
+    assert.equal(await program.ended, 0, program.output);
+    assert.doesNotMatch(await bystander.redis.info('commandstats'), /auth|lock/i);
+  },
+}, ['ioredis']);
+
 suite('signals and exits', {
   async 'a release that waits for a replica holds up no other'(scene) {
     const server = await scene.server();

@@ -281,6 +281,34 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
+    void aClusterIgnoresTheDatabaseOfItsUri() throws Exception {
+        Server master = masterOfAllSlots(Server.freePort());
+        RedisURI uri = RedisURI.create(master.uri() + "/1");
+        Locks own = closeLater(Locks.of(closeLater(RedisClusterClient.create(uri)), uri));
+        try (Hold hold = own.acquire("k")) {
+            assertEquals(hold.token(), master.holder("k", "token"));
+        }
+    }
+
+    /** This is the example of the README. */
+    @Test
+    void theSentinelsHaveAPasswordOfTheirOwn() throws Exception {
+        Server sentinel = closeLater(Server.sentinel(server));
+        sentinel.call("ACL", "SETUSER", "default", "resetpass", ">other-secret");
+        RedisURI uri = RedisURI.builder()
+                .withSentinelMasterId("main")
+                .withSentinel("127.0.0.1", sentinel.port, "other-secret")
+                .withDatabase(2)
+                .build();
+        RedisClient client = closeLater(RedisClient.create(uri));
+        try (Locks own = Locks.of(client, uri);
+                Hold hold = own.acquire("k")) {
+            hold.guard("SET", "guest", "alice");
+        }
+        assertEquals("alice", client.connect().sync().get("guest"), "the client stays open");
+    }
+
+    @Test
     void aSentinelAndANodeMayOpenSlowly() throws Exception {
         Proxy sentinel = closeLater(new Proxy(closeLater(Server.sentinel(server)).port));
         Proxy node = closeLater(new Proxy(masterOfAllSlots(Server.freePort()).port));

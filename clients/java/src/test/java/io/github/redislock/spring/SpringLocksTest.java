@@ -17,12 +17,12 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.data.redis.connection.RedisClusterConfiguration;
 import org.springframework.data.redis.connection.RedisConfiguration;
+import org.springframework.data.redis.connection.RedisSentinelConfiguration;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.RedisStaticMasterReplicaConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.core.StringRedisTemplate;
 
-/** The test of examples/java-spring has a factory with Sentinel. */
 @Timeout(120)
 class SpringLocksTest {
     private static final String HOST = "127.0.0.1";
@@ -60,6 +60,35 @@ class SpringLocksTest {
             settings.setUsername("app");
             settings.setPassword("secret");
             write(start(new LettuceConnectionFactory(settings)));
+        }
+    }
+
+    @Test
+    void aSentinelFactoryFollowsTheLargestEpoch() throws InterruptedException {
+        try (var old = new Server();
+                var next = new Server("user app on >secret ~* &* +@all");
+                var cutOff = Server.sentinel(old);
+                var sound = new Server(
+                        "sentinel monitor main " + HOST + " " + next.port + " 1", "sentinel config-epoch main 1")) {
+            var settings = new RedisSentinelConfiguration()
+                    .master("main")
+                    .sentinel(HOST, cutOff.port)
+                    .sentinel(HOST, sound.port);
+            settings.setDatabase(3);
+            settings.setUsername("app");
+            settings.setPassword("secret");
+            settings.setSentinelPassword("other");
+            for (Server sentinel : List.of(cutOff, sound)) {
+                sentinel.call("ACL", "SETUSER", "default", "resetpass", ">other");
+            }
+            // Only the new master knows the user. On a busy machine, the first lookup may miss a reply.
+            try (Locks locks = SpringLocks.of(start(new LettuceConnectionFactory(settings)))) {
+                Thread.sleep(2000);
+                try (Hold hold = locks.acquire("k")) {
+                    hold.guard("SET", "guest", "alice");
+                }
+            }
+            assertTrue(next.redis().info("keyspace").contains("db3:keys=1"));
         }
     }
 

@@ -1,0 +1,106 @@
+package redislock_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	redislock "github.com/redis-lock/redis-lock/clients/go"
+	"github.com/redis/go-redis/v9"
+)
+
+func failoverTo(sentinels ...*server) *redis.FailoverOptions {
+	options := &redis.FailoverOptions{MasterName: "main"}
+	for _, sentinel := range sentinels {
+		options.SentinelAddrs = append(options.SentinelAddrs, sentinel.address)
+	}
+	return options
+}
+
+func TestNewFailoverUsesTheOptionsOfTheMasterAndOfTheSentinels(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	s := startServer(t, "--user", "app", "on", ">secret", "~*", "&*", "+@all")
+	sentinel := startSentinel(t, s)
+	s.forbid(t, "lock.acquire")
+	check(t, sentinel.Do(ctx, "ACL", "SETUSER", "default", "resetpass", ">other").Err())
+	options := failoverTo(sentinel)
+	options.Username = "app"
+	options.Password = "secret"
+	options.SentinelPassword = "other"
+	options.DB = 3
+	options.ReadTimeout = -2
+	options.ReplicaOnly = true
+	options.RouteRandomly = true
+	locks := closing(t, redislock.NewFailover(options))
+	check(t, locks.Do(ctx, "key", func(ctx context.Context, token int64) error {
+		return locks.Guard(ctx, "key", token, "SET", "guest", "alice").Err()
+	}))
+	if keyspace := s.Info(ctx, "keyspace").Val(); !strings.Contains(keyspace, "db3:keys=1") {
+		t.Fatal(keyspace)
+	}
+}
+
+func TestNewFailoverNamesAWrongSetting(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	sentinel, dead, guarded := startSentinel(t, s), startSentinel(t, s), startSentinel(t, s)
+	dead.kill()
+	check(t, guarded.Do(t.Context(), "ACL", "SETUSER", "default", "resetpass", ">other").Err())
+	for cause, options := range map[string]*redis.FailoverOptions{
+		"SentinelAddrs is empty":          failoverTo(),
+		"connection refused":              failoverTo(dead),
+		"NOAUTH":                          failoverTo(dead, guarded),
+		`no master with the name "other"`: {MasterName: "other", SentinelAddrs: []string{sentinel.address}},
+	} {
+		logger, _ := logFile(t)
+		err := closing(t, redislock.NewFailover(options, logger)).Do(t.Context(), "key", nothing)
+		if err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("expected %s, got %v", cause, err)
+		}
+	}
+}
+
+func TestNewFailoverClosesItsConnectionsButStillReleasesLateWork(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	sentinel := startSentinel(t, s)
+	options := failoverTo(sentinel)
+	options.ClientName = "of-the-package"
+	haveClosed := func() bool {
+		clients := s.ClientList(t.Context()).Val() + sentinel.ClientList(t.Context()).Val()
+		return !strings.Contains(clients, options.ClientName)
+	}
+	logger, _ := logFile(t)
+	locks := redislock.NewFailover(options, longLease, logger)
+	mutex := locks.Mutex("key")
+	lock(t, t.Context(), mutex)
+	if haveClosed() {
+		t.Fatal("the connections have no name")
+	}
+	check(t, locks.Close())
+	eventually(t, "the connections close", haveClosed)
+	expectKind(t, mutex.Unlock(), redislock.ErrLost)
+	s.awaitNoKeys(t)
+	eventually(t, "the connection of the release closes", haveClosed)
+}
+
+func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	old, next := startServer(t), startServer(t)
+	sentinel := startSentinel(t, old)
+	locks := closing(t, redislock.NewFailover(failoverTo(sentinel)))
+	for _, master := range []*server{old, next} {
+		host, port, _ := net.SplitHostPort(master.address)
+		check(t, sentinel.Do(ctx, "SENTINEL", "REMOVE", "main").Err())
+		check(t, sentinel.Do(ctx, "SENTINEL", "MONITOR", "main", host, port, 1).Err())
+		time.Sleep(time.Second) // A reply of the sentinels counts for this long.
+		token, err := master.Do(ctx, "LOCK.ACQUIRE", "key", "other", 600_000).Int64()
+		check(t, err)
+		check(t, locks.Guard(ctx, "key", token, "SET", "guest", "alice").Err())
+		check(t, master.Get(ctx, "guest").Err())
+	}
+}
