@@ -22,6 +22,9 @@ TAKEN = "{k}taken"
 PRIVATE = "{k}private"
 # The turns go on this soon after a fault, even if an opening must time out first.
 RECOVERY_S = 30
+# A cut can swallow a release that is this much older, and one that comes this much later.
+UNREPLICATED_S = 0.5
+UNNOTICED_S = 2
 
 
 @dataclass
@@ -169,8 +172,14 @@ class Storm:
     def cut_zone(self) -> None:
         """The sentinel beside the old master goes on naming it. The turns must go on before the cut ends."""
         assert isinstance(self.setup, SentinelZones)
+        old = self.network.master
         self.setup.cut_off()
+        cut_at = time.time()
         self.setup.promote_outside()
         grants = self.scene.counter("grants_at_once")
         eventually("the crowd moves to the new master", lambda: self.scene.counter("grants_at_once") > grants + 20)
         self.setup.heal()
+        # GUARANTEES.md: a master accepts releases until it notices the cut. Those keys stay until their leases end.
+        for command in self.network.since(cut_at - UNREPLICATED_S):
+            if command.name == "LOCK.RELEASE" and command.link in old.links and command.at < cut_at + UNNOTICED_S:
+                self.setup.server.call("LOCK.RELEASE", command.words[1], command.owner)
