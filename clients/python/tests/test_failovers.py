@@ -6,7 +6,8 @@ from contextlib import closing
 import pytest
 import redis.asyncio
 from conftest import LONG
-from servers import eventually
+from proxy import Proxy
+from servers import eventually, free_port
 from setups import HOST, Sentinel
 
 from redislock import AsyncLocks, Locks, LockTaken
@@ -28,6 +29,22 @@ def test_a_first_wait_outlasts_a_master_that_is_down(setup: Sentinel, caplog: py
     client = redis.Sentinel([(HOST, setup.ports[0])]).master_for("main")
     with closing(Locks(client, ttl=LONG)) as locks:
         asyncio.run(wait_and_thaw(locks))
+
+
+@SENTINEL
+def test_a_near_sentinel_that_misses_the_master_fails_no_lock(setup: Sentinel) -> None:
+    near = setup.start(sentinel=True)
+    near.call("SENTINEL", "MONITOR", "main", HOST, free_port(), 2)
+    near.call("SENTINEL", "SET", "main", "down-after-milliseconds", 100)
+    eventually("its master is down", lambda: "s_down" in near.call("SENTINEL", "MASTER", "main")["flags"])
+    far = Proxy(setup.sentinel.port)
+    setup.cleanup.callback(far.kill)
+    far.round_trip_s = 0.1
+    client = redis.Sentinel([(HOST, near.port), (HOST, far.port)]).master_for("main")
+    with closing(Locks(client, ttl=LONG, wait=20)) as locks:
+        for _ in range(5):
+            locks.acquire("k").release()
+            setup.server.call("CLIENT", "KILL", "TYPE", "normal")  # The next lock needs a search.
 
 
 @SENTINEL

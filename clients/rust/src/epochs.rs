@@ -95,7 +95,6 @@ impl Epochs {
         };
         let _ = timeout(OTHERS_TIME, others).await;
 
-        let view = self.choose(begun);
         if self.next_listing.is_none_or(BootTime::is_over) {
             // Another sentinel could list the given one by a second name.
             let mut sources = self.given.iter().chain(&self.sentinels);
@@ -104,7 +103,7 @@ impl Epochs {
                 self.list_others(&source).await;
             }
         }
-        view
+        self.choose(begun)
     }
 
     /// Returns the view with the largest epoch. Among equals, one that is newer than `begun` wins.
@@ -138,10 +137,12 @@ impl Epochs {
             Err(error) => return self.warn_of_denial(&error),
         };
         let others = Vec::from_iter(others.iter().filter_map(|it| address_in(it, &source.server)));
+        // A sentinel that has left the group may watch another master of the same name by now.
         let given = self.given.as_ref();
         self.sentinels.retain(|known| {
             let is_listed = others.iter().any(|other| other.addr() == known.server.addr());
-            is_listed || known.view().is_some() || given.is_some_and(|it| Arc::ptr_eq(it, known))
+            let is_source = known.server.addr() == source.server.addr();
+            is_listed || is_source || given.is_some_and(|it| Arc::ptr_eq(it, known))
         });
         for other in others {
             self.find_or_add(other, &source.subject);

@@ -17,6 +17,7 @@ from ._topology import MAX_REPLY_AGE, Topology
 
 MAX_FAILURE_AGE = 10.0  # For this long after a failed search, requests do not wait for the sentinels.
 OTHERS_TIME = 0.25  # for the other sentinels after the first reply; a later reply counts in the next search
+FIRST_TIME = 2.0  # for the other sentinels in the first search, if the replies so far call the master down
 # A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can reset
 # the epochs.
 STANDS_TIME = 10.0
@@ -167,6 +168,9 @@ class Sentinels(Topology):
         def has_reply() -> bool:
             return any(sentinel.view.at >= fresh_from for sentinel in self._sentinels)
 
+        def has_master() -> bool:
+            return any(isinstance(it.view.master, tuple) and it.view.at >= begun for it in self._sentinels)
+
         self._wait(begun + REPLY_TIMEOUT, lambda: has_reply() or not any(it.query for it in self._sentinels))
         if not has_reply():
             raise self._reason_for_no_reply()
@@ -174,6 +178,8 @@ class Sentinels(Topology):
         for sentinel in asked:
             sentinel.due = due
         self._wait(due, lambda: all(not sentinel.query or sentinel.is_slow for sentinel in asked))
+        if self.searched_at == LONG_AGO:  # A near sentinel may be cut off from the master, and fail the first lock.
+            self._wait(begun + FIRST_TIME, lambda: has_master() or not any(it.query for it in self._sentinels))
 
         master = self._choose(begun).view.master
         if isinstance(master, Exception):
@@ -184,7 +190,7 @@ class Sentinels(Topology):
     def _choose(self, begun: float) -> _Sentinel:
         def rank(sentinel: _Sentinel) -> tuple[int, bool, bool]:
             view = sentinel.view
-            return view.epoch, view.at >= begun, not isinstance(view.master, Exception)
+            return view.epoch, not isinstance(view.master, Exception), view.at >= begun
 
         winner = max((sentinel for sentinel in self._sentinels if begun < sentinel.expiry), key=rank)
         # Among equals, this one wins from now on, because the others may lag behind it.

@@ -300,6 +300,7 @@ class ConnectionsTest extends Scene {
                 .withSentinel("127.0.0.1", sentinel.port, "other-secret")
                 .withDatabase(2)
                 .build();
+        uri.getSentinels().get(0).setDatabase(2); // Lettuce ignores that.
         RedisClient client = closeLater(RedisClient.create(uri));
         try (Locks own = Locks.of(client, uri);
                 Hold hold = own.acquire("k")) {
