@@ -2,11 +2,12 @@
 //! ever, so the largest `config-epoch` wins, as in the packages.
 
 use super::{Server, beside, login};
+use crate::clock::now;
 use crate::failure::{Failure, NO_SERVER, Result};
 use redis_lock_client::redis::{ConnectionInfo, RedisConnectionInfo, cmd};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::channel;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the other sentinels have after the first reply.
 const OTHERS_TIME: Duration = Duration::from_millis(250);
@@ -26,19 +27,22 @@ pub fn find_master(
     let (sender, outcomes) = channel();
     for (position, host) in hosts.iter().cloned().enumerate() {
         let (sender, name, own_login) = (sender.clone(), name.to_owned(), own_login.clone());
-        std::thread::spawn(move || sender.send((position, ask(&host, &name, own_login))));
+        std::thread::spawn(move || {
+            // Nobody reads a late reply.
+            let _ = sender.send((position, ask(&host, &name, own_login)));
+        });
     }
     drop(sender);
 
     let mut views = BTreeMap::new();
     let mut failures = BTreeMap::new();
-    let mut end: Option<Instant> = None;
+    let mut end: Option<Duration> = None;
     loop {
-        let left = end.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
+        let left = end.map_or(Duration::MAX, |end| end.saturating_sub(now()));
         match outcomes.recv_timeout(left) {
             Ok((position, Ok(view))) => {
                 views.insert(position, view);
-                end.get_or_insert(Instant::now() + OTHERS_TIME);
+                end.get_or_insert(now() + OTHERS_TIME);
             }
             Ok((position, Err(failure))) => _ = failures.insert(position, failure),
             Err(_) => break,
