@@ -288,10 +288,17 @@ impl Router {
                 false => connection.send(command, is_asking).await,
             }
         });
+        let heard = connection.last_reply();
+        let silent = async {
+            let silence = connection.silent(patience).await;
+            // A reply to an earlier command of a burst shows that no proxy has forgotten it.
+            let has_woken = patience < route.patience && connection.last_reply() > heard;
+            if has_woken { connection.silent(route.patience - patience).await } else { silence }
+        };
         let silence = tokio::select! {
             biased;
             reply = &mut reply => return reply.map_err(|error| error.on_idle_connection(was_idle)),
-            silence = connection.silent(patience) => silence.on_idle_connection(was_idle),
+            silence = silent => silence.on_idle_connection(was_idle),
         };
         master.set_aside(connection, patience);
         self.forget(self.slot(route.key));
