@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from crowd import Crowd
 from network import Network
+from proxy import Proxy
 from scene import Scene
 from servers import PATIENCE_S, eventually
 from setups import CONNECT_TIMEOUT_MS, Cluster, Sentinel
@@ -22,7 +23,7 @@ TAKEN = "{k}taken"
 PRIVATE = "{k}private"
 # The turns go on this soon after a fault, even if an opening must time out first.
 RECOVERY_S = 30
-# A cut can swallow a release that is this much older, and one that comes this much later.
+# A cut can swallow a command that is this much older, and one that comes this much later.
 UNREPLICATED_S = 0.5
 UNNOTICED_S = 2
 
@@ -179,7 +180,13 @@ class Storm:
         grants = self.scene.counter("grants_at_once")
         eventually("the crowd moves to the new master", lambda: self.scene.counter("grants_at_once") > grants + 20)
         self.setup.heal()
-        # GUARANTEES.md: a master accepts releases until it notices the cut. Those keys stay until their leases end.
+        self.free_stranded_keys(old, cut_at)
+
+    def free_stranded_keys(self, old: Proxy, cut_at: float) -> None:
+        """A cut can swallow a release (GUARANTEES.md), or the confirmation of a grant (ERRORS.md). The key then stays
+        locked until its lease ends."""
+        ended = {call.name for call in self.crowd.calls if call.outcome}
         for command in self.network.since(cut_at - UNREPLICATED_S):
-            if command.name == "LOCK.RELEASE" and command.link in old.links and command.at < cut_at + UNNOTICED_S:
+            is_swallowed = command.owner and command.link in old.links and command.at < cut_at + UNNOTICED_S
+            if is_swallowed and command.owner.split(":")[-2] in ended:
                 self.setup.server.call("LOCK.RELEASE", command.words[1], command.owner)

@@ -96,7 +96,7 @@ class SentinelZones(Zones, Sentinel):
         self.arguments["setup"] = "sentinel"
         for sentinel in self.sentinels:
             # A stall of the machine would stop a sentinel for 30 s.
-            sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100)
+            sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100, "info-period", 1000)
         self.monitor_anew(self.sentinels)
         for sentinel in self.sentinels:
             self.wait_until_it_knows_all(sentinel)
@@ -111,8 +111,9 @@ class SentinelZones(Zones, Sentinel):
 
     def wait_until_it_knows_all(self, sentinel: Server) -> None:
         def knows_all() -> bool:
-            links = [replica["master-link-status"] for replica in sentinel.call("SENTINEL", "REPLICAS", "main")]
-            return links == ["ok", "ok"] and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
+            replicas = sentinel.call("SENTINEL", "REPLICAS", "main")
+            states = [(replica["role-reported"], replica["master-link-status"]) for replica in replicas]
+            return states == [("slave", "ok")] * 2 and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
 
         eventually("a sentinel knows the replicas and the other sentinels", knows_all)
 
@@ -148,8 +149,11 @@ class SentinelZones(Zones, Sentinel):
             sentinel.call("SENTINEL", "SET", "main", "down-after-milliseconds", timeout_ms, "failover-timeout", 10_000)
 
     def heal(self) -> None:
+        """A sentinel that still takes the old master for one would undo its next promotion."""
         super().heal()
         self.wait_until_named(self.sentinels)
+        for sentinel in self.sentinels:
+            self.wait_until_it_knows_all(sentinel)
 
 
 class ClusterZones(Zones, Cluster):
