@@ -61,7 +61,6 @@ type sentinel struct {
 	// Only the goroutine of the open question uses these.
 	client *redis.SentinelClient // nil without a connection
 	hangUp context.CancelFunc
-	used   instant
 }
 
 func newEpochs(given redis.FailoverOptions, ofMaster *redis.Options, log func() *slog.Logger) *epochs {
@@ -171,11 +170,10 @@ func (e *epochs) failure() error {
 }
 
 func (e *epochs) ask(life context.Context, s *sentinel) {
-	if s.client != nil && now() >= s.used.add(quiet) { // A proxy may have forgotten the connection.
+	if s.client != nil && now() >= s.replied.add(quiet) { // A proxy may have forgotten the connection.
 		s.disconnect()
 	}
 	reply, err := e.question(life, s)
-	s.used = now()
 	if err != nil && s.client != nil {
 		s.disconnect()
 	}

@@ -39,8 +39,7 @@ class _Sentinel:
         own_pool = type(pool)(connection_class=pool.connection_class, **connector.settings_of(pool))
         self._client = type(client)(connection_pool=own_pool)
         self._name = master_pool.service_name
-        # SENTINEL REMOVE or MONITOR can come between two commands of a query.
-        self._unknown = partial(connector.library.ConnectionError, f"the sentinel knows no master {self._name!r}")
+        self._library = connector.library
         # The copy applies the client's own rules for a master, but asks only this sentinel.
         self._manager = copy.copy(master_pool.sentinel_manager)
         self._manager.sentinels = [self._client]
@@ -79,8 +78,8 @@ class _Sentinel:
             # The epoch comes first, so that no old address gets a new epoch.
             listing = finish(self._client.sentinel_masters()).get(self._name)
             named = finish(self._client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self._name))
-            if not listing or not named:
-                raise self._unknown()
+            if not listing or not named:  # SENTINEL REMOVE or MONITOR can come between the two commands.
+                raise self._library.ConnectionError(f"the sentinel knows no master {self._name!r}")
         except Exception as error:
             if not is_timeout(error):
                 finish(self._manager.discover_master(self._name))  # Raises the error that the client would.

@@ -130,7 +130,7 @@ final class ClusterTopology implements Topology {
             loadWith(client);
             return;
         }
-        var lookup = new Lookup<>(router.loop, nodes(), this::askForMap, (node, reply) -> {
+        var lookup = new Lookup(router.loop, nodes(), this::askForMap, (node, reply) -> {
             if (!reply.failed()) responsive = node;
             onLoaded(reply);
         });
