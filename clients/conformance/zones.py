@@ -149,7 +149,7 @@ class SentinelZones(Zones, Sentinel):
             sentinel.call("SENTINEL", "SET", "main", "down-after-milliseconds", timeout_ms, "failover-timeout", 10_000)
 
     def heal(self) -> None:
-        """A sentinel that still takes the old master for one would undo its next promotion."""
+        """Waits for the sentinels too. One that has missed the old master's demotion would undo its next promotion."""
         super().heal()
         self.wait_until_named(self.sentinels)
         for sentinel in self.sentinels:

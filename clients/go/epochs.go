@@ -31,8 +31,8 @@ const epochWarning = "redislock: a sentinel denies its epoch, so the locks can f
 // epochs asks all sentinels. One that is cut off from the others names the old master for ever, so the largest
 // config-epoch wins.
 type epochs struct {
-	name    string         // of the master
-	options *redis.Options // of each sentinel, apart from the address
+	name    string         // Sentinels know the master by this name.
+	options *redis.Options // All sentinels share these options, except the address.
 	log     func() *slog.Logger
 	warned  sync.Once
 	ended   chan struct{} // has a value after a question has ended
@@ -41,7 +41,7 @@ type epochs struct {
 	sentinels []*sentinel // The last winner comes first, and also wins among equal epochs.
 }
 
-// view is what a sentinel has said.
+// view holds the latest reply of a sentinel.
 type view struct {
 	master string
 	epoch  int64
@@ -50,9 +50,9 @@ type view struct {
 type sentinel struct {
 	address string
 	view    view    // its master is "" before the first reply
-	expiry  instant // of the view; never, unless a question has no reply
+	expiry  instant // The view stops counting at this time. A reply resets it to never.
 	replied instant
-	err     error // of the last question
+	err     error // The last question has failed with this error, if any.
 
 	isAsked bool    // a question is open, so the sentinel gets no other
 	due     instant // when the lookup stops waiting for the open question

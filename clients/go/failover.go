@@ -35,13 +35,13 @@ type failover struct {
 	// This field is nil, and only fills the interface. The package calls no other method than those below.
 	redis.UniversalClient
 	router  *router
-	options *redis.Options // of each master, apart from the address
+	options *redis.Options // All masters share these options, except the address.
 	epochs  *epochs
 
 	master atomic.Pointer[redis.Client] // nil until a sentinel has named one
 
 	mu          sync.Mutex         // orders a change of the master and Close
-	closeMaster context.CancelFunc // nil as long as master is
+	closeMaster context.CancelFunc // This is nil until a sentinel has named a master.
 }
 
 // masterOptions lets go-redis convert the options, so that those of its later versions apply too.

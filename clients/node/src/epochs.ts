@@ -9,11 +9,11 @@ const OTHERS_MS = 250;
 /** A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can reset the epochs. */
 const STANDS_MS = 10_000;
 
-/** What a sentinel has said. */
+/** A view holds the latest reply of a sentinel. */
 interface View {
   sentinel: string;
   master: string;
-  /** Grows with each failover of which the sentinel knows. It is missing if the sentinel does not tell it. */
+  /** Each failover raises the config-epoch. The field is undefined if the sentinel does not report it. */
   epoch: number | undefined;
   at: number;
   /** Is NEVER, unless a later question has no reply. */

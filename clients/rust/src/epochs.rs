@@ -24,13 +24,13 @@ const LISTING_PAUSE: Duration = Duration::from_secs(10);
 
 type Fields = HashMap<String, String>;
 
-/// What a sentinel has said.
+/// A view holds the latest reply of a sentinel.
 #[derive(Clone)]
 pub(crate) struct View {
     pub master: ConnectionInfo,
     /// The master in SENTINEL MASTERS, which changes only at the end of a failover.
     pub listed: ConnectionInfo,
-    /// Grows with each failover of which the sentinel knows.
+    /// Each failover raises the `config-epoch`.
     epoch: u64,
     at: BootTime,
 }

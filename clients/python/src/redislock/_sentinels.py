@@ -24,9 +24,9 @@ STANDS_TIME = 10.0
 
 
 class _View(NamedTuple):
-    """What a sentinel has said."""
+    """Holds the latest reply of a sentinel."""
 
-    epoch: int  # grows with each failover of which the sentinel knows
+    epoch: int  # Each failover raises the config-epoch.
     master: Address | Exception  # The library refuses a master that is down, but its epoch still counts.
     at: float
 
@@ -94,7 +94,7 @@ class _Sentinel:
         named_host = self._client.get_encoder().decode(named[0], force=True)
         if host in (named_host, listing["ip"]):
             return _View(epoch, (named_host, int(named[1])), now())
-        # With force_master_ip, the library returns a host that the sentinel does not list. So does a failover just now.
+        # The hosts differ with force_master_ip, or if a failover has ended during this query.
         if finish(self._client.sentinel_masters()).get(self._name, {}).get("ip") == host:
             host = named_host
         return _View(epoch, (host, int(named[1])), now())
