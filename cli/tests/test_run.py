@@ -130,14 +130,6 @@ def test_the_lines_of_the_manual_run(site: Site) -> None:
         site.server.call("FLUSHALL")
 
 
-def test_the_nightly_jobs_of_the_recipes_run_once(site: Site) -> None:
-    first, second = re.findall(r"```sh\n(#!/bin/sh.*?)```", (ROOT / "docs/RECIPES.md").read_text(), re.DOTALL)
-    for script in first, second:
-        script = script.replace("-h redis.example", f"-p {site.server.port}").replace("redis://redis.example", site.url)
-        script = script.replace("/usr/local/bin/make-report", "echo made").replace("$(date +%F)", "today")
-        assert [site.shell(script).stdout for _ in range(2)] == ["made\n", ""]
-
-
 def test_a_wait_survives_a_restart(site: Site) -> None:
     site.server.call("LOCK.ACQUIRE", "k", "other", 600_000)
     job = site.start("redis-lock", "run", "k", "--", "echo", "ran")

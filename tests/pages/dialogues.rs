@@ -8,9 +8,9 @@
 //! Dialogues do not use the transcript format, because a reader must see what redis-cli prints,
 //! with real tokens.
 
-use crate::pages;
-use crate::support::Server;
 use crate::support::config::installed;
+use crate::support::{Server, cluster};
+use crate::{Page, pages};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -101,19 +101,34 @@ fn difference(dialogue: &str, cli: &mut Cli) -> Option<String> {
     (!rise).then(|| format!("these tokens do not rise: {:?}", tokens.0))
 }
 
+/// Returns the dialogues of a page.
+fn dialogues(page: &Page) -> impl Iterator<Item = &str> {
+    let blocks = page.text.split("```console\n").skip(1);
+    blocks.filter_map(|rest| rest.split("```").next())
+}
+
 #[test]
 fn servers_reply_as_the_pages_say() {
-    let mut dialogues = 0;
+    let mut count = 0;
     let mut differences = Vec::new();
     for page in pages() {
-        let blocks = page.text.split("```console\n").skip(1);
-        for dialogue in blocks.filter_map(|rest| rest.split("```").next()) {
+        for dialogue in dialogues(&page) {
             let server = Server::start();
             let difference = difference(dialogue, &mut Cli::start(&server));
             differences.extend(difference.map(|it| format!("{}: {it}", page.path)));
-            dialogues += 1;
+            count += 1;
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert!(dialogues > 0, "no page has a dialogue");
+    assert!(count > 0, "no page has a dialogue");
+}
+
+#[test]
+fn the_dialogues_of_the_recipes_work_in_a_cluster() {
+    let (server, _) = cluster::alone();
+    let recipes = pages().into_iter().find(|page| page.path == "docs/RECIPES.md").expect("a page");
+    assert!(dialogues(&recipes).count() > 0, "the page has no dialogue");
+    for dialogue in dialogues(&recipes) {
+        assert_eq!(difference(dialogue, &mut Cli::start(&server)), None);
+    }
 }

@@ -51,7 +51,7 @@ suite('programs with ioredis', {
     program.child.kill('SIGTERM');
     await server.free('account:7');
     assert.equal(await program.ended, 0, program.output);
-    assert.equal(await server.redis.get('balance:7'), '50');
+    assert.equal(await server.redis.get('{account:7}:balance'), '50');
     assert.equal(await countGuards(server), 10 + 10, 'each job reads and writes with guard');
   },
 }, ['ioredis']);
@@ -75,5 +75,6 @@ suite('programs with node-redis', {
     await server.free('seat:1');
     assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
     assert.equal(await countGuards(server), 4 + 1, 'each request reads with guard, and one writes');
+    assert.equal(await server.redis.get('{seat:1}:guest'), 'alice', 'the data is in the slot of its lock');
   },
 }, ['node-redis']);

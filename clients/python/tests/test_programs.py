@@ -18,7 +18,7 @@ from unittest.mock import Mock
 import pytest
 import redis
 from servers import ROOT, Server, eventually
-from setups import HOST
+from setups import HOST, Single
 
 import redislock
 
@@ -36,7 +36,7 @@ def program(page: Path, heading: str, server: Server, number: int = 0) -> str:
 
 
 def count_guards(server: Server) -> int:
-    return int(server.call("INFO", "commandstats")["cmdstat_lock.guard"]["calls"])
+    return int(server.call("INFO", "commandstats").get("cmdstat_lock.guard", {}).get("calls", 0))
 
 
 def python(*arguments: str, **options: Any) -> str:
@@ -71,14 +71,16 @@ def test_the_test_in_the_readme() -> None:
     python("-c", snippet(ROOT / "clients/python/README.md", "## Test your code"))
 
 
-def test_recipe_charges_once(server: Server) -> None:
+@pytest.mark.parametrize("setup", ["single", "cluster"], indirect=True)
+def test_recipe_charges_once(setup: Single) -> None:
     names: dict[str, Any] = {"charge": (charge := Mock(return_value="receipt"))}
     exec(snippet(RECIPES, "## Charge a customer once"), names)
-    client = redis.Redis(HOST, server.port, decode_responses=True)
+    client_class = redis.RedisCluster if setup.name == "cluster" else redis.Redis
+    client = client_class(HOST, setup.server.port, decode_responses=True)
     with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor() as threads:
         assert list(threads.map(lambda _: names["pay"](locks, 7, 100), range(4))) == ["receipt"] * 4
     charge.assert_called_once_with(100, idempotency_key="order-7")
-    assert count_guards(server) == 4 + 1, "each call reads with guard, and one writes"
+    assert sum(map(count_guards, setup.data_servers())) == 4 + 1, "each call reads with guard, and one writes"
 
 
 def test_celery(server: Server, tmp_path: Path) -> None:
@@ -94,7 +96,7 @@ def slow():
     (tmp_path / "tasks.py").write_text(program(RECIPES, "## A Celery task", server) + slow)
     with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
         python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
-        eventually("all deposits arrive", lambda: server.call("GET", "account:7:balance") == "30")
+        eventually("all deposits arrive", lambda: server.call("GET", "{account:7}:balance") == "30")
         assert count_guards(server) == 30 + 30, "each task reads and writes with guard"
         python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
         eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
@@ -134,6 +136,7 @@ async def start_leader():
     ):
         assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
         assert count_guards(server) == 10 + 1, "each request reads with guard, and one writes"
+        assert server.call("GET", "{seat:1}:guest") == "alice", "the data is in the slot of its lock"
         assert post("/lead") == 200
         eventually("a background task holds a lock", lambda: server.call("EXISTS", "leader"))
         server.call("LOCK.ACQUIRE", "seat:2", "other", 600_000)

@@ -1,0 +1,135 @@
+"""Runs the cron scripts of RECIPES as cron would, and the recipe for `QUEUE` in a cluster."""
+
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+import redis
+from proxy import Proxy
+from servers import PATIENCE_S, ROOT, eventually
+from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
+
+RECIPES = (ROOT / "docs/RECIPES.md").read_text()
+WITH_REDIS_CLI, WITH_TAKEOVER = re.findall(r"```sh\n(#!/bin/sh.*?)```", RECIPES, re.DOTALL)
+each_script = pytest.mark.parametrize("script", [WITH_REDIS_CLI, WITH_TAKEOVER], ids=["redis-cli", "takeover"])
+
+
+class Hosts:
+    """Hosts with a script in their crontabs. A folder stands for their /usr/local/bin."""
+
+    def __init__(self, site: Site, script: str, port: int) -> None:
+        self.local = site.folder / "local"
+        self.local.mkdir()
+        (self.local / "redis-lock").symlink_to(PROGRAM)
+        self.set_job("echo made")
+        script = script.replace("-h redis.example", f"-p {port}").replace("redis.example", f"127.0.0.1:{port}")
+        # The day must not change during the test.
+        self.script = script.replace("/usr/local/bin", str(self.local)).replace("$(date +%F)", "2030-01-01")
+
+    def set_job(self, line: str) -> None:
+        job = self.local / "make-report"
+        job.write_text(f"#!/bin/sh\n{line}\n")
+        job.chmod(0o755)
+
+    def run_one(self) -> tuple[int, str]:
+        command = ["/bin/sh", "-c", self.script]
+        done = subprocess.run(
+            command, env={"PATH": "/usr/bin:/bin"}, input="", stdout=subprocess.PIPE, text=True, timeout=SHELL_LIMIT_S
+        )
+        return done.returncode, done.stdout
+
+    def assert_one_run(self) -> None:
+        with ThreadPoolExecutor() as threads:
+            hosts = [threads.submit(self.run_one) for _ in range(3)]
+        assert sorted(host.result() for host in hosts) == [(0, ""), (0, ""), (0, "made\n")]
+        assert self.run_one() == (0, ""), "a host with a slow clock does not repeat the job"
+
+
+@each_script
+def test_the_job_runs_once(site: Site, script: str) -> None:
+    Hosts(site, script, site.server.port).assert_one_run()
+
+
+@pytest.mark.parametrize(
+    ("script", "command"),
+    [
+        pytest.param(WITH_REDIS_CLI, rb"LOCK\.ACQUIRE", id="redis-cli"),
+        pytest.param(WITH_TAKEOVER, rb"LOCK\.ACQUIRE", id="takeover-acquire"),
+        pytest.param(WITH_TAKEOVER, rb"\nGET\r", id="takeover-read"),
+        pytest.param(WITH_TAKEOVER, rb"\nSET\r", id="takeover-write"),
+    ],
+)
+def test_the_host_that_loses_a_reply_runs_the_job(site: Site, script: str, command: bytes) -> None:
+    proxy = Proxy(site.server.port)
+    proxy.lose_replies(command, 1)
+    hosts = Hosts(site, script, proxy.port)
+    assert [hosts.run_one() for _ in range(2)] == [(0, "made\n"), (0, "")]
+    assert proxy.replies_to_lose == 0
+    proxy.kill()
+
+
+@pytest.mark.parametrize(
+    ("script", "command"), [(WITH_REDIS_CLI, rb"LOCK\.ACQUIRE"), (WITH_TAKEOVER, rb"\nGET\r")], ids=["first", "second"]
+)
+def test_a_silent_connection_does_not_stop_the_job(site: Site, script: str, command: bytes) -> None:
+    proxy = Proxy(site.server.port)
+    proxy.silent_after = command
+    with ThreadPoolExecutor() as threads:
+        host = threads.submit(Hosts(site, script, proxy.port).run_one)
+        eventually("it is silent", lambda: any(link.is_cut and link.has_sent(command) for link in proxy.links))
+        proxy.silent_after = None
+        assert host.result() == (0, "made\n")
+    proxy.kill()
+
+
+@each_script
+def test_the_job_runs_once_with_the_setup_of_failover(site: Site, script: str) -> None:
+    page = (ROOT / "docs/FAILOVER.md").read_text()
+    settings = page.partition("## Setup")[2].split("```")[1].splitlines()[1:]
+    assert any("max-ttl-ms" in line for line in settings)
+    master = site.use(*settings)
+    for _ in range(2):
+        site.add_replica(*settings)
+    master.call("LOCK.ACQUIRE", "ready", "test", 1000, "BLOCK", 20_000)
+    Hosts(site, script, master.port).assert_one_run()
+
+
+@each_script
+@pytest.mark.parametrize("entry", [0, 1])
+def test_the_job_runs_once_through_each_master_of_a_cluster(site: Site, script: str, entry: int) -> None:
+    nodes = site.use_cluster()
+    Hosts(site, script.replace("redis://", "redis+cluster://"), nodes[entry].port).assert_one_run()
+
+
+@each_script
+def test_an_error_starts_no_job(site: Site, script: str) -> None:
+    status, output = Hosts(site, script, site.use(module=False).port).run_one()
+    assert status != 0
+    assert output == ""
+
+
+def test_another_host_takes_over_a_failed_job(site: Site) -> None:
+    hosts = Hosts(site, WITH_TAKEOVER, site.server.port)
+    hosts.set_job("exit 3")
+    assert hosts.run_one() == (3, "")
+    hosts.set_job("echo made")
+    hosts.assert_one_run()
+
+
+def test_a_waiter_with_queue_hears_of_its_grant_in_a_cluster(site: Site) -> None:
+    (channel,) = re.findall(r"`SSUBSCRIBE (\S+)`", RECIPES)
+    nodes = site.use_cluster()
+    master = nodes[nodes[0].call("CLUSTER", "KEYSLOT", "seat:42") // 8192]
+    request = ["LOCK.ACQUIRE", "seat:42", "bob", 30_000, "QUEUE", 10_000, "NOTIFY"]
+    master.call("LOCK.ACQUIRE", "seat:42", "alice", 600_000)
+    with pytest.raises(redis.exceptions.ClusterCrossSlotError):
+        master.call(*request, "worker-7")
+    with closing(master.client.pubsub()) as subscription:
+        subscription.ssubscribe(channel)
+        assert subscription.get_message(timeout=PATIENCE_S)["type"] == "ssubscribe"
+        assert master.call(*request, channel) is None
+        master.call("LOCK.RELEASE", "seat:42", "alice")
+        assert subscription.get_message(timeout=PATIENCE_S)["data"] == "bob"
+    assert isinstance(master.call(*request, channel), int)
