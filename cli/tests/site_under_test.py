@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from processes import Process
+from proxy import Proxy, Rewrite
 from servers import ROOT, Server, eventually, free_port
 
 PROGRAM = os.environ.get("REDIS_LOCK_PROGRAM", str(ROOT / "target/debug/redis-lock"))
@@ -30,7 +31,7 @@ class Site:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.running: list[Server | Process] = []
+        self.running: list[Server | Process | Proxy] = []
         self.server = self.use()
 
     @property
@@ -52,6 +53,11 @@ class Site:
         replica = self.add(f"replicaof 127.0.0.1 {self.server.port}", *settings, **kind)
         eventually("the replica follows", lambda: replica.client.info()["master_link_status"] == "up")
         return replica
+
+    def add_proxy(self, rewrite: Rewrite | None = None) -> Proxy:
+        proxy = Proxy(self.server.port, rewrite)
+        self.running.append(proxy)
+        return proxy
 
     def add_sentinel(self, *settings: str) -> Server:
         sentinel = self.add(*settings, sentinel=True)

@@ -7,7 +7,6 @@ from contextlib import closing
 
 import pytest
 import redis
-from proxy import Proxy
 from servers import PATIENCE_S, ROOT, eventually
 from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
 
@@ -62,26 +61,24 @@ def test_the_job_runs_once(site: Site, script: str) -> None:
     ],
 )
 def test_the_host_that_loses_a_reply_runs_the_job(site: Site, script: str, command: bytes) -> None:
-    proxy = Proxy(site.server.port)
+    proxy = site.add_proxy()
     proxy.lose_replies(command, 1)
     hosts = Hosts(site, script, proxy.port)
     assert [hosts.run_one() for _ in range(2)] == [(0, "made\n"), (0, "")]
     assert proxy.replies_to_lose == 0
-    proxy.kill()
 
 
 @pytest.mark.parametrize(
     ("script", "command"), [(WITH_REDIS_CLI, rb"LOCK\.ACQUIRE"), (WITH_TAKEOVER, rb"\nGET\r")], ids=["first", "second"]
 )
 def test_a_silent_connection_does_not_stop_the_job(site: Site, script: str, command: bytes) -> None:
-    proxy = Proxy(site.server.port)
+    proxy = site.add_proxy()
     proxy.silent_after = command
     with ThreadPoolExecutor() as threads:
         host = threads.submit(Hosts(site, script, proxy.port).run_one)
         eventually("it is silent", lambda: any(link.is_cut and link.has_sent(command) for link in proxy.links))
         proxy.silent_after = None
         assert host.result() == (0, "made\n")
-    proxy.kill()
 
 
 @each_script

@@ -1,0 +1,112 @@
+"""Starts PHP and Ruby from Debian's suites, and the workers that use the examples.
+
+A worker gets its settings as JSON: the fields of `Settings`, with `example`, `client` and `port`.
+
+    IT READS          IT DOES                                          IT PRINTS
+    lock KEY          requests the lock, and begins the work           `held TOKEN`, or an outcome
+    guard WORD...     runs a guarded command inside the work           an outcome
+    check             asks inside the work whether the lock is held    an outcome
+    done              ends the work                                    an outcome
+    fail              ends the work with an exception                  `failed`
+    count TURNS       adds 1 to `{k}:count` in each turn, with `k`     an outcome
+
+An outcome is `ok RESULT`, `taken`, `lost`, or `error MESSAGE`.
+"""
+
+import json
+import os
+import re
+import subprocess
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from processes import Process
+from servers import ROOT
+from site_under_test import SHELL_LIMIT_S, Site
+
+HERE = Path(__file__).parent
+SUITES = os.environ.get("SUITES", "trixie").split()
+# A test waits for this time to pass. It is long, so that a busy machine does not reach it by accident.
+SHORT_S = 3
+
+
+@dataclass
+class Settings:
+    """Times are in seconds. Only PHP has the fields from `prefix` on."""
+
+    ttl: float = 600
+    wait: float = 0
+    timeout: float = 30
+    db: int = 0
+    prefix: str = ""
+    cluster: bool = False
+    session: bool = False
+    exceptions: bool = True  # the option of Predis
+
+
+@dataclass(frozen=True)
+class Holder:
+    """An example with a client."""
+
+    suite: str
+    example: str
+    client: str
+
+    def __str__(self) -> str:
+        return f"{self.suite}-{self.example}-{self.client}"
+
+    def start(self, site: Site, port: int, settings: Settings) -> Process:
+        language, worker = ("ruby", "worker.rb") if self.example == "ruby" else ("php", "worker.php")
+        text = json.dumps({**asdict(settings), "example": self.example, "client": self.client, "port": port})
+        return site.start(program(self.suite, language), str(HERE / worker), text)
+
+
+def ruby_clients(suite: str) -> list[str]:
+    return ["redis-rb"] if suite == "bookworm" else ["redis-rb", "redis-client"]
+
+
+def holders(*examples: str) -> list[Holder]:
+    """With SAMPLE, the stores for the frameworks get one client in each suite, because they only call Locks.php."""
+    found = []
+    for number, suite in enumerate(SUITES):
+        for example in examples:
+            clients = ruby_clients(suite) if example == "ruby" else ["phpredis", "predis"]
+            if os.environ.get("SAMPLE") and example in ("symfony", "laravel"):
+                clients = [clients[number % 2]]
+            found += [Holder(suite, example, client) for client in clients]
+    return found
+
+
+def program(suite: str, name: str) -> str:
+    return str(ROOT / "target/plain" / suite / name)
+
+
+def ask(worker: Process, line: str, start: str) -> str:
+    worker.send(line)
+    return worker.read(start)
+
+
+def output(*command: str) -> str:
+    done = subprocess.run(command, input="", capture_output=True, text=True, timeout=SHELL_LIMIT_S)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout.strip()
+
+
+def php_command(suite: str, code: str) -> list[str]:
+    return [program(suite, "php"), "-r", f"require '{HERE}/prelude.php'; {code}"]
+
+
+def php(suite: str, code: str) -> str:
+    return output(*php_command(suite, code))
+
+
+def ruby(suite: str, code: str) -> str:
+    return output(program(suite, "ruby"), "-e", code)
+
+
+def blocks(page: str, heading: str, language: str) -> list[str]:
+    """Returns the code under a heading of a page."""
+    section = (ROOT / page).read_text().partition(f"# {heading}\n")[2].partition("\n## ")[0]
+    found = re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
+    assert found, f"{page} has no block of {language} under {heading}"
+    return found

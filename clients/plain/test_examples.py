@@ -1,0 +1,140 @@
+"""What every example promises: one holder, and a clear error."""
+
+import signal
+import threading
+
+import pytest
+from scene import SHORT_S, Holder, Settings, ask, holders
+from servers import PATIENCE_S, eventually
+from site_under_test import Site
+
+pytestmark = pytest.mark.parametrize("holder", holders("php", "symfony", "laravel", "ruby"), ids=str)
+
+
+def test_it_waits_works_and_releases(site: Site, holder: Holder) -> None:
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    alice = holder.start(site, site.server.port, Settings(wait=20))
+    alice.send("lock k")
+    eventually("she waits", lambda: site.server.waiters("k"))
+    site.server.call("LOCK.RELEASE", "k", "bob")
+    assert int(alice.read("held")) == site.server.call("LOCK.FENCE", "k")
+    assert ask(alice, "guard GET data", "ok") == "null"
+    ask(alice, "guard SET data 7", "ok")
+    assert ask(alice, "guard GET data", "ok") == '"7"'
+    assert "WRONGTYPE" in ask(alice, "guard LPOP data", "error")
+    ask(alice, "check", "ok")
+    ask(alice, "done", "ok")
+    assert site.server.call("KEYS", "*") == ["data"]
+
+    ask(alice, "lock k", "held")
+    ask(alice, "fail", "failed")
+    assert not site.server.call("EXISTS", "k"), "an exception also releases the lock"
+
+
+def test_a_taken_key_starts_no_work(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings())
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    ask(alice, "lock k", "taken")
+    site.server.call("SET", "old", "a lock from SET NX")
+    assert "WRONGTYPE" in ask(alice, "lock old", "error")
+    assert site.server.call("GET", "old") == "a lock from SET NX"
+    ask(alice, "lock k", "taken")
+
+
+def test_a_quarantine_starts_no_work(site: Site, holder: Holder) -> None:
+    site.use("redislock.quarantine yes", "redislock.max-ttl-ms 600000")
+    assert "has failed: QUARANTINE" in ask(holder.start(site, site.server.port, Settings()), "lock k", "error")
+
+
+def test_a_missing_module_is_named(site: Site, holder: Holder) -> None:
+    site.use(module=False)
+    assert "loaded redis-lock?" in ask(holder.start(site, site.server.port, Settings()), "lock k", "error")
+
+
+def test_a_late_grant_is_released_and_starts_no_later_work(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.ACQUIRE", PATIENCE_S
+    alice = holder.start(site, proxy.port, Settings(timeout=SHORT_S, db=5))
+    assert "LOCK.ACQUIRE on k got no reply" in ask(alice, "lock k", "error")
+    proxy.is_hurried.set()
+    site.server.call("SWAPDB", 0, 5)
+    assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000), "she has released the grant"
+    site.server.call("SWAPDB", 0, 5)
+    ask(alice, "lock k", "taken")
+
+
+def test_a_late_request_gets_no_lock(site: Site, holder: Holder) -> None:
+    has_given_up = threading.Event()
+
+    def delay_acquire(words: list[bytes]) -> list[bytes]:
+        if words[0] == b"LOCK.ACQUIRE":
+            has_given_up.wait(PATIENCE_S)
+        return words
+
+    alice = holder.start(site, site.add_proxy(delay_acquire).port, Settings(timeout=SHORT_S))
+    ask(alice, "lock k", "error")
+    has_given_up.set()
+    eventually("the request arrives", lambda: "cmdstat_lock.acquire" in site.server.call("INFO", "commandstats"))
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_lost_replies(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    alice = holder.start(site, proxy.port, Settings(db=5))
+    proxy.lose_replies(rb"LOCK\.ACQUIRE", 1)
+    assert "got no reply" in ask(alice, "lock k", "error")
+    assert site.server.call("INFO", "keyspace") == {}, "she has released the grant"
+
+    proxy.lose_replies(rb"LOCK\.EXTEND", 1)
+    ask(alice, "lock k", "held")
+    proxy.lose_replies(rb"INCR", 1)
+    assert "may have run" in ask(alice, "guard INCR n", "error")
+    assert ask(alice, "guard GET n", "ok") == '"1"', "she has not repeated the write, and is still in her database"
+    proxy.lose_replies(rb"LOCK\.RELEASE", 1)
+    ask(alice, "done", "ok")
+    assert proxy.replies_to_lose == 0
+    assert site.server.call("INFO", "keyspace")["db5"]["keys"] == 1
+
+
+def test_a_paused_holder_learns_of_its_loss_and_writes_nothing(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings(ttl=SHORT_S))
+    ask(alice, "lock k", "held")
+    alice.process.send_signal(signal.SIGSTOP)
+    token = site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 20_000)
+    alice.process.send_signal(signal.SIGCONT)
+    ask(alice, "guard SET data alice", "lost")
+    ask(alice, "check", "lost")
+    ask(alice, "done", "lost")
+    assert site.server.call("KEYS", "*") == ["k"]
+    assert site.server.call("LOCK.FENCE", "k", token) == 1
+
+
+def test_a_restart_without_data_ends_the_hold(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings())
+    ask(alice, "lock k", "held")
+    site.server.kill()
+    assert site.server.start()
+    token = site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    ask(alice, "done", "lost")
+    assert site.server.call("LOCK.FENCE", "k", token) == 1
+
+    site.server.kill()
+    ask(alice, "lock k", "error")
+    assert site.server.start()
+    ask(alice, "lock k", "held")
+
+
+def test_workers_count_exactly_through_a_restart(site: Site, holder: Holder) -> None:
+    server = site.use("appendonly yes", "appendfsync always")
+    proxy = site.add_proxy()
+    proxy.lose_replies(rb"MSET", 3)
+    proxy.round_trip_s = 0.005  # The workers must not finish before the restart.
+    workers = [holder.start(site, proxy.port, Settings(ttl=SHORT_S, wait=20)) for _ in range(3)]
+    for worker in workers:
+        worker.send("count 20")
+    eventually("they count", lambda: int(server.call("GET", "{k}:count") or 0) >= 10)
+    server.kill()
+    assert server.start()
+    for worker in workers:
+        worker.read("ok", limit_s=4 * PATIENCE_S)
+    assert server.call("GET", "{k}:count") == "60"

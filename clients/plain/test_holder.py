@@ -1,0 +1,101 @@
+"""Runs the holder at the top of docs/CLIENTS.md."""
+
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any
+
+import pytest
+import redis
+from scene import SHORT_S, blocks, output
+from servers import eventually
+from site_under_test import Site
+
+Guard = Callable[..., Any]
+Check = Callable[[], None]
+
+
+def program(port: int) -> str:
+    (code,) = blocks("docs/CLIENTS.md", "Clients", "python")
+    return code.replace('"localhost", 6379', f'"127.0.0.1", {port}')
+
+
+def load_hold(port: int, ttl_s: int = 600) -> Any:
+    code = program(port).replace("TTL_MS = 30_000", f"TTL_MS = {ttl_s * 1000}")
+    names: dict[str, Any] = {}
+    exec(code.partition("def count_visit")[0], names)
+    return names["hold"]
+
+
+def no_work(guard: Guard, check: Check) -> None:
+    raise AssertionError("the work has started")
+
+
+def test_it_runs_as_typed(site: Site) -> None:
+    lines = [output(sys.executable, "-c", program(site.server.port)) for _ in range(2)]
+    assert lines == ["You are visitor 1", "You are visitor 2"]
+    assert site.server.call("KEYS", "*") == ["{visits}:count"]
+
+
+def test_only_a_token_starts_the_work(site: Site) -> None:
+    def shorten(words: list[bytes]) -> list[bytes]:
+        return [*words[:-1], b"1"] if b"BLOCK" in words else words
+
+    proxy = site.add_proxy(shorten)
+    hold = load_hold(proxy.port)
+    site.server.call("LOCK.ACQUIRE", "taken", "bob", 600_000)
+    with pytest.raises(TimeoutError):
+        hold("taken", no_work)
+    site.server.call("SET", "old", "a lock from SET NX")
+    with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
+        hold("old", no_work)
+    proxy.lose_replies(rb"LOCK\.ACQUIRE", 1)
+    with pytest.raises(redis.ConnectionError):
+        hold("k", no_work)
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_it_extends_the_lease_and_stops_by_its_own_clock(site: Site) -> None:
+    proxy = site.add_proxy()
+
+    def work(guard: Guard, check: Check) -> None:
+        proxy.lose_replies(rb"LOCK\.EXTEND", 2)
+        assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 3 * SHORT_S * 1000) is None
+        check()
+        proxy.refuse()
+        assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 20_000)
+        check()
+
+    with pytest.raises(RuntimeError, match="lost"):
+        load_hold(proxy.port, 2 * SHORT_S)("k", work)
+    assert site.server.call("LOCK.INFO", "k")["held-by"][0]["owner"] == "bob"
+
+
+def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Site) -> None:
+    server = site.use("appendonly yes", "appendfsync always")
+    proxy = site.add_proxy()
+    proxy.lose_replies(rb"MSET", 5)
+    hold = load_hold(proxy.port, SHORT_S)
+
+    def count(mark: str, guard: Guard, check: Check) -> None:
+        visits, is_done = guard("MGET", "{visits}:count", mark)
+        if not is_done:
+            guard("MSET", "{visits}:count", int(visits or 0) + 1, mark, "done")
+
+    def do_job(number: int) -> None:
+        for _ in range(1000):
+            try:
+                hold("visits", partial(count, f"{{visits}}:job-{number}"))
+                return
+            except (redis.RedisError, RuntimeError):
+                time.sleep(0.05)
+
+    with ThreadPoolExecutor(8) as workers:
+        jobs = workers.map(do_job, range(400))
+        eventually("they count", lambda: int(server.call("GET", "{visits}:count") or 0) >= 50)
+        server.kill()
+        assert server.start()
+        assert len(list(jobs)) == 400
+    assert server.call("GET", "{visits}:count") == "400"

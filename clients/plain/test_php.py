@@ -1,0 +1,229 @@
+"""What only the examples for PHP promise."""
+
+import os
+import signal
+import socket
+import subprocess
+
+import pytest
+from processes import Process
+from scene import HERE, SHORT_S, Holder, Settings, ask, blocks, holders, php, program
+from servers import PATIENCE_S, Server, eventually, free_port
+from site_under_test import Site
+
+each_client = pytest.mark.parametrize("holder", holders("php"), ids=str)
+
+
+def with_locks(site: Site, suite: str, code: str) -> str:
+    """Runs code that has `$locks`, and prints each value that it passes to `say`."""
+    return php(
+        suite,
+        f"""
+        function say(...$values) {{ echo json_encode($values); }}
+        $locks = new RedisLock\\Locks(fn () => new Predis\\Client(['port' => {site.server.port}]));
+        {code}""",
+    )
+
+
+@each_client
+def test_the_prefix_and_the_database_apply(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings(db=5, prefix="shop:"))
+    ask(alice, "lock k", "held")
+    ask(alice, "guard SET data 7", "ok")
+    site.server.call("SELECT", 5)
+    assert sorted(site.server.call("KEYS", "*")) == ["shop:data", "shop:k"]
+    assert site.server.call("GET", "shop:data") == "7"
+
+
+def test_predis_without_exceptions_takes_no_error_for_a_token(site: Site, suite: str) -> None:
+    site.server.call("SET", "k", "a lock from SET NX")
+    alice = Holder(suite, "php", "predis").start(site, site.server.port, Settings(exceptions=False))
+    assert "WRONGTYPE" in ask(alice, "lock k", "error")
+
+
+def move_slot(slot: int, source: Server, target: Server) -> None:
+    for node in target, source:
+        node.call("CLUSTER", "SETSLOT", slot, "NODE", target.call("CLUSTER", "MYID"))
+
+
+@each_client
+def test_a_cluster_with_a_prefix(site: Site, holder: Holder) -> None:
+    first, second = site.use_cluster()
+    alice = holder.start(site, first.port, Settings(cluster=True, prefix="shop:", wait=0.05))
+    for name in "abcdef":
+        master = [first, second][first.call("CLUSTER", "KEYSLOT", f"shop:{name}") // 8192]
+        master.call("LOCK.ACQUIRE", f"shop:{name}", "bob", 600_000)
+        ask(alice, f"lock {name}", "taken")
+    for tag, master in ("{b}", first), ("{a}", second):
+        ask(alice, f"lock {tag}", "held")
+        ask(alice, f"guard SET {tag}:data 7", "ok")
+        assert master.call("GET", f"shop:{tag}:data") == "7"
+        master.call("DEL", f"shop:{tag}")
+        ask(alice, f"guard DEL {tag}:data", "lost")
+        ask(alice, "done", "lost")
+        assert "WRONGTYPE" in ask(alice, f"lock {tag}:data", "error")
+
+    second.call("FLUSHALL")
+    move_slot(first.call("CLUSTER", "KEYSLOT", "a"), second, first)
+    if holder.client == "phpredis":
+        ask(alice, "lock {a}", "error")
+    ask(alice, "lock {a}", "held")
+    assert first.call("EXISTS", "shop:{a}")
+
+
+@each_client
+def test_a_session_survives_an_error_but_not_its_connection(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    alice = holder.start(site, proxy.port, Settings(session=True))
+    ask(alice, "lock k", "held")
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    assert "has failed: NOREPLICAS" in ask(alice, "guard SET data 1", "error")
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    ask(alice, "guard SET data 2", "ok")
+    proxy.close_all()
+    eventually("the session ends", lambda: not site.server.call("EXISTS", "k"))
+    ask(alice, "done", "lost")
+
+
+@each_client
+def test_it_leaves_a_master_that_has_become_a_replica(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    alice = holder.start(site, proxy.port, Settings())
+    ask(alice, "lock k", "held")
+    ask(alice, "done", "ok")
+    proxy.target = site.add().port
+    site.server.call("REPLICAOF", "127.0.0.1", proxy.target)
+    assert "READONLY" in ask(alice, "lock k", "error")
+    ask(alice, "lock k", "held")
+
+
+@each_client
+def test_a_long_wait_has_parts_below_the_default_timeout(site: Site, holder: Holder) -> None:
+    waits = []
+
+    def shorten(words: list[bytes]) -> list[bytes]:
+        if b"BLOCK" not in words:
+            return words
+        waits.append(int(words[-1]))
+        return [*words[:-1], b"1"]
+
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    ask(holder.start(site, site.add_proxy(shorten).port, Settings(wait=120)), "lock k", "taken")
+    assert waits == [50_000, 50_000, 20_000]
+
+
+def test_a_client_that_has_failed_is_never_used_again(site: Site, suite: str) -> None:
+    proxy = site.add_proxy()
+    proxy.lose_replies(rb"LOCK\.ACQUIRE", 1)
+    code = f"""
+        $redis = new Redis();
+        $redis->connect('127.0.0.1', {proxy.port});
+        $locks = new RedisLock\\Locks(fn () => $redis);
+        foreach (['first', 'second'] as $key) {{
+            try {{ $locks->acquire($key, 1000); }} catch (RedisLock\\LockError $error) {{ echo $error->getMessage(); }}
+        }}"""
+    assert php(suite, code).endswith("must return a new client each time")
+
+
+def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -> None:
+    code = r"""
+        $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
+        $key = new Symfony\Component\Lock\Key('k');
+        $alice = $factory->createLockFromKey($key, 600, false);
+        $bob = $factory->createLock('k');
+        say($alice->acquireRead(), $bob->acquireRead(), $alice->acquire(), $alice->isAcquired());
+        $bob->release();
+        say($alice->acquire(), $alice->acquire(), $bob->acquireRead());
+        say($alice->acquireRead(), $bob->acquireRead());
+        $bob->release();
+        $factory->createLockFromKey(unserialize(serialize($key)))->release();
+        say($alice->isAcquired(), $bob->acquire(), $alice->acquire());
+        $bob->release();
+        say($alice->acquire());
+        $alice->refresh(100);"""
+    expected = "[true,true,false,true] [true,true,false] [true,true] [false,true,false] [true]"
+    assert with_locks(site, suite, code) == expected.replace(" ", "")
+    assert site.server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
+
+
+def test_a_reader_of_symfony_waits_to_become_a_writer(site: Site, suite: str) -> None:
+    site.server.call("LOCK.ACQUIRE", "k", "bob", SHORT_S * 1000, "SHARED")
+    code = r"""
+        $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
+        $lock = $factory->createLock('k', 600, false);
+        say($lock->acquireRead(true), $lock->acquire(true));"""
+    assert with_locks(site, suite, code) == "[true,true]"
+    info = site.server.call("LOCK.INFO", "k")
+    assert (info["mode"], info["holders"]) == ("exclusive", 1)
+
+
+def test_laravel_keeps_its_rules_for_owners(site: Site, suite: str) -> None:
+    code = r"""
+        $store = new RedisLock\LaravelStore($locks, 900, new Illuminate\Redis\RedisManager(null, 'predis', []));
+        $lock = $store->lock('k', 600, 'web:1');
+        say($lock->get(), $lock->get(), $store->lock('k', 600, 'web:1')->get());
+        say($store->restoreLock('k', 'web')->release(), $store->restoreLock('k', 'web:1')->release());
+        say($store->lock('k', 600, 'web:1')->get(), $lock->release(), $lock->refresh());
+        $store->lock('k')->forceRelease();
+        say($store->lock('k')->get());"""
+    assert with_locks(site, suite, code) == "[true,false,false][false,true][true,false,false][true]"
+    assert 600_000 < site.server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 900_000
+
+
+class Fpm:
+    """PHP-FPM with one worker. It runs the examples of the page: the first, and then the one with SESSION."""
+
+    def __init__(self, site: Site, suite: str) -> None:
+        self.site, self.suite, self.port = site, suite, free_port()
+        config = site.folder / "fpm.conf"
+        config.write_text(
+            f"[global]\nerror_log = {site.folder}/fpm.log\n"
+            f"[www]\nlisten = 127.0.0.1:{self.port}\npm = static\npm.max_children = 1\n"
+        )
+        command = [program(suite, "php-fpm"), "--nodaemonize", "--allow-to-run-as-root", "--fpm-config", str(config)]
+        self.process = subprocess.Popen(command)
+
+    def is_listening(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def request(self, slow_call: str, connect: str = "connect") -> Process:
+        code = "".join(blocks("examples/README.md", "PHP", "php")[:2])
+        code = code.replace("connect('localhost', 6379)", f"{connect}('127.0.0.1', {self.site.server.port})")
+        code = code.replace("'Locks.php'", f"'{HERE}/../../examples/php/Locks.php'")
+        script = self.site.folder / "index.php"
+        script.write_text(f"<?php {code} function makeReport() {{ {slow_call} }}")
+        eventually("PHP-FPM listens", self.is_listening)
+        command = [program(self.suite, "cgi-fcgi"), "-bind", "-connect", f"127.0.0.1:{self.port}"]
+        client = Process(command, env={"SCRIPT_FILENAME": str(script), "REQUEST_METHOD": "GET"})
+        self.site.running.append(client)
+        return client
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait(PATIENCE_S)
+
+
+def test_a_session_frees_the_lock_of_a_dead_request_in_fpm(site: Site, suite: str) -> None:
+    def is_held() -> bool:
+        return bool(site.server.call("EXISTS", "{report}:lock"))
+
+    fatal_error = "ini_set('memory_limit', '8M'); return str_repeat('x', 20_000_000);"
+    fpm = Fpm(site, suite)
+    try:
+        fpm.request("return json_encode([PHP_SAPI, extension_loaded('pcntl'), PHP_ZTS]);").wait()
+        assert site.server.call("GET", "{report}:text") in ('["fpm-fcgi",false,0]', '["fpm-fcgi",false,false]')
+
+        fpm.request(fatal_error).wait()
+        eventually("a fatal error frees the lock", lambda: not is_held())
+
+        fpm.request("sleep(600);")
+        eventually("the request holds the lock", is_held)
+        worker = site.server.call("LOCK.INFO", "{report}:lock")["held-by"][0]["owner"].split(":")[1]
+        os.kill(int(worker), signal.SIGKILL)
+        eventually("the worker's death frees the lock", lambda: not is_held())
+
+        fpm.request(fatal_error, connect="pconnect").wait()
+        assert site.server.call("LOCK.ACQUIRE", "{report}:lock", "bob", 1000, "BLOCK", 500) is None, "not with pconnect"
+    finally:
+        fpm.stop()

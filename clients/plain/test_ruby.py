@@ -1,0 +1,80 @@
+"""What only the example for Ruby promises: it renews the lease, and tells the work of a loss."""
+
+import time
+
+import pytest
+from processes import Process
+from scene import SHORT_S, Holder, Settings, ask, holders, ruby
+from servers import ROOT, Server, eventually
+from site_under_test import Site
+
+pytestmark = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
+# A third of this lease is a renewal's timeout, and two thirds are left for an outage.
+TTL_S = 2 * SHORT_S
+
+
+def count_extensions(server: Server) -> int:
+    return int(server.call("INFO", "commandstats").get("cmdstat_lock.extend", {}).get("calls", 0))
+
+
+def wait_for_loss(worker: Process) -> None:
+    eventually("the work learns of the loss", lambda: ask(worker, "check", "") == "lost")
+
+
+def test_the_lock_outlasts_its_lease_through_a_restart_and_errors(site: Site, holder: Holder) -> None:
+    server = site.use("appendonly yes", "appendfsync always")
+    alice = holder.start(site, server.port, Settings(ttl=TTL_S))
+    ask(alice, "lock k", "held")
+    granted_at = time.monotonic()
+    server.kill()
+    assert server.start("--min-replicas-to-write", "1")
+    eventually("a renewal fails", lambda: "errorstat_NOREPLICAS" in server.call("INFO", "errorstats"))
+    server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    eventually("it renews twice", lambda: count_extensions(server) >= 2 and time.monotonic() > granted_at + TTL_S)
+    ask(alice, "check", "ok")
+    ask(alice, "done", "ok")
+    assert not server.call("EXISTS", "k")
+    eventually("its connections close", lambda: len(server.client.client_list()) == 1)
+
+
+@pytest.mark.parametrize("breaker", ["DEL k", "SET k data"])
+def test_a_renewal_finds_a_broken_lock(site: Site, holder: Holder, breaker: str) -> None:
+    alice = holder.start(site, site.server.port, Settings(ttl=TTL_S))
+    ask(alice, "lock k", "held")
+    site.server.call(*breaker.split())
+    wait_for_loss(alice)
+    assert count_extensions(site.server) <= 2, "the first renewal has found it, and not the end of the lease"
+    ask(alice, "done", "lost")
+
+
+def test_the_clock_ends_a_lease_on_a_silent_server(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    alice = holder.start(site, proxy.port, Settings(ttl=SHORT_S, timeout=SHORT_S))
+    ask(alice, "lock k", "held")
+    proxy.silent_after = rb"LOCK"
+    assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 20_000)
+    ask(alice, "check", "lost")
+    ask(alice, "guard SET data alice", "lost")
+
+
+def test_a_wait_can_be_longer_than_the_timeout(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings(wait=SHORT_S + 1, timeout=SHORT_S))
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    ask(alice, "lock k", "taken")
+
+
+def test_an_interrupted_command_leaves_no_lock(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    proxy.silent_after = rb"LOCK\.GUARD"
+    site.server.call("LOCK.ACQUIRE", "taken", "bob", 600_000)
+    library, client = ("redis", "Redis") if holder.client == "redis-rb" else ("redis-client", "RedisClient")
+    code = f"""
+        require "{library}"
+        require "timeout"
+        require "{ROOT}/examples/ruby/redis_lock"
+        locks = RedisLock::Locks.new({client}, host: "127.0.0.1", port: {proxy.port}, timeout: 600)
+        p((Timeout.timeout(0.5) {{ locks.hold("taken", wait: 600) {{}} }} rescue $!.class))
+        p((locks.hold("k") {{ |hold| Timeout.timeout(0.5) {{ hold.guard("GET", "data") }} }} rescue $!.class))"""
+    assert ruby(holder.suite, code).split() == ["Timeout::Error"] * 2
+    assert site.server.call("KEYS", "*") == ["taken"]
+    assert site.server.waiters("taken") == 0

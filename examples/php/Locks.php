@@ -1,0 +1,298 @@
+<?php
+
+// Locks of redis-lock for phpredis and Predis, on one server or in a cluster. Copy this file into your project.
+
+declare(strict_types=1);
+
+namespace RedisLock;
+
+use Closure;
+use Exception;
+use Predis\ClientInterface;
+use Predis\Command\RawCommand;
+use Predis\Response\ErrorInterface;
+use Predis\Response\ServerException;
+use Redis;
+use RedisCluster;
+use RuntimeException;
+use Throwable;
+
+/** The server has replied with an error, or has not replied. */
+class LockError extends RuntimeException
+{
+}
+
+/** Others held the lock until the wait ended. */
+final class LockTaken extends LockError
+{
+}
+
+/** The lock is no longer yours. Stop the work. */
+final class LockLost extends LockError
+{
+}
+
+/** Acquires locks. */
+final class Locks
+{
+    /** This is below PHP's default read timeout of 60 s. If your client has a shorter one, lower it. */
+    private const MAX_BLOCK_MS = 50_000;
+
+    public readonly Connection $connection;
+
+    /**
+     * @param Closure(): (Redis|RedisCluster|ClientInterface) $connect returns a new client with your login, database
+     *     and key prefix. The client must not be persistent, and nothing else may use it.
+     */
+    public function __construct(Closure $connect)
+    {
+        $this->connection = new Connection($connect);
+    }
+
+    /**
+     * Runs the work with the lock, and returns its result. Nothing renews the lease, except `Hold::extend`.
+     *
+     * @param callable(Hold): mixed $work
+     * @param bool $session also frees the lock when the connection closes
+     * @throws LockError also after the work, unless the server confirms that the lock has lasted until then
+     */
+    public function hold(
+        string $key,
+        callable $work,
+        int $ttlMs = 30_000,
+        int $waitMs = 10_000,
+        bool $session = false,
+    ): mixed {
+        $hold = $this->acquire($key, $ttlMs, $waitMs, $session ? ['SESSION'] : []);
+        if ($hold === null) {
+            throw new LockTaken("the lock $key is taken");
+        }
+        try {
+            $hold->extend($ttlMs); // The grant can be much older than its reply.
+            $result = $work($hold);
+            if (!$hold->isLive()) {
+                throw new LockLost("the lock $key was lost during the work");
+            }
+            return $result;
+        } finally {
+            $hold->releaseQuietly();
+        }
+    }
+
+    /**
+     * Returns the hold, or null if others hold the lock after `$waitMs`. Each call uses a new owner.
+     *
+     * @param list<string> $options further words for LOCK.ACQUIRE, such as SHARED
+     * @param ?string $name the readable part of the owner
+     */
+    public function acquire(string $key, int $ttlMs, int $waitMs = 0, array $options = [], ?string $name = null): ?Hold
+    {
+        $name ??= gethostname() . ':' . getmypid();
+        $owner = $name . ':' . bin2hex(random_bytes(8));
+        try {
+            // Each further BLOCK joins the end of the queue.
+            do {
+                $blockMs = min($waitMs, self::MAX_BLOCK_MS);
+                $waitMs -= $blockMs;
+                $block = $blockMs > 0 ? ['BLOCK', $blockMs] : []; // BLOCK 0 would wait for ever.
+                $token = $this->connection->send('LOCK.ACQUIRE', $key, $owner, $ttlMs, ...$block, ...$options);
+            } while ($token === null && $waitMs > 0);
+        } catch (Throwable $error) {
+            $this->cancel($key, $owner);
+            throw $error;
+        }
+        return is_int($token) ? new Hold($this->connection, $key, $owner, $token) : null;
+    }
+
+    /** Ends a request that the server may have granted, or may still grant. */
+    private function cancel(string $key, string $owner): void
+    {
+        try {
+            $this->connection->send('LOCK.RELEASE', $key, $owner, 'CANCEL', 10_000);
+        } catch (LockError) {
+            // A lease ends by itself.
+        }
+    }
+}
+
+/** One grant of a lock. */
+final class Hold
+{
+    public function __construct(
+        private readonly Connection $connection,
+        public readonly string $key,
+        public readonly string $owner,
+        public readonly int $token,
+    ) {
+    }
+
+    /**
+     * Runs a command only if the lock is still held. Values are sent as they are, without the client's serializer.
+     * Only `$key` gets the client's prefix. Pass further keys through `prefixed`.
+     *
+     * @throws LockLost if the command has not run, because the lock is lost
+     */
+    public function guard(string $command, string $key, string|int|float ...$arguments): mixed
+    {
+        $words = [$command, $this->prefixed($key), ...$arguments];
+        return $this->connection->send('LOCK.GUARD', $this->key, $this->token, ...$words);
+    }
+
+    public function prefixed(string $key): string
+    {
+        return $this->connection->prefixed($key);
+    }
+
+    /** Makes the lease last for at least `$ttlMs` from now, or throws. The option EXACT can also shorten it. */
+    public function extend(int $ttlMs, string ...$options): void
+    {
+        $words = [$this->owner, $ttlMs, 'TOKEN', $this->token, ...$options];
+        if ($this->connection->sendWithRetry('LOCK.EXTEND', $this->key, ...$words) !== 1) {
+            throw new LockLost("the lock $this->key is lost");
+        }
+    }
+
+    public function isLive(): bool
+    {
+        return $this->connection->sendWithRetry('LOCK.FENCE', $this->key, $this->token) === 1;
+    }
+
+    /** Returns false if the lock was lost, or if a first try has released it without a reply. */
+    public function release(): bool
+    {
+        return $this->connection->sendWithRetry('LOCK.RELEASE', $this->key, $this->owner) === 1;
+    }
+
+    /** Never hides the result or the exception of the work. */
+    public function releaseQuietly(): void
+    {
+        try {
+            $this->release();
+        } catch (LockError) {
+            // A lease ends by itself.
+        }
+    }
+}
+
+/** Sends commands whose first argument is a key. Returns null for nil, and throws for every error. */
+final class Connection
+{
+    private Redis|RedisCluster|ClientInterface|null $client = null;
+    private ?object $failedClient = null;
+
+    public function __construct(private readonly Closure $connect)
+    {
+    }
+
+    public function send(string $command, string $key, string|int|float ...$arguments): mixed
+    {
+        $client = $this->client();
+        $words = [$command, $this->prefixed($key), ...$arguments];
+        try {
+            [$reply, $error] = $client instanceof ClientInterface
+                ? self::sendWithPredis($client, $words)
+                : self::sendWithPhpredis($client, $key, $words);
+        } catch (Exception $cause) {
+            $this->dropClient();
+            throw new LockError("$command on $key got no reply, and may have run: {$cause->getMessage()}", 0, $cause);
+        }
+        if ($error === null) {
+            return $reply;
+        }
+        if (str_starts_with($error, 'STALE')) {
+            throw new LockLost("the lock $key is lost: $error");
+        }
+        if (str_starts_with($error, 'READONLY')) {
+            $this->dropClient(); // A new client can find the new master.
+        }
+        $hint = str_starts_with($error, 'ERR unknown command') ? ' (has the server loaded redis-lock?)' : '';
+        throw new LockError("$command on $key has failed: $error$hint");
+    }
+
+    /** Sends a command that is harmless to repeat. The second try gets past a connection that has died while idle. */
+    public function sendWithRetry(string $command, string $key, string|int ...$arguments): mixed
+    {
+        try {
+            return $this->send($command, $key, ...$arguments);
+        } catch (LockError) {
+            return $this->send($command, $key, ...$arguments);
+        }
+    }
+
+    /** The clients add their prefix only to commands that they know. */
+    public function prefixed(string $key): string
+    {
+        $client = $this->client();
+        if ($client instanceof ClientInterface) {
+            return $client->getOptions()->prefix?->getPrefix() . $key;
+        }
+        return $client->_prefix($key);
+    }
+
+    private function client(): Redis|RedisCluster|ClientInterface
+    {
+        try {
+            $this->client ??= ($this->connect)();
+        } catch (Exception $cause) {
+            throw new LockError("cannot connect to Redis: {$cause->getMessage()}", 0, $cause);
+        }
+        if ($this->client === $this->failedClient) {
+            throw new LockError('the function that connects must return a new client each time');
+        }
+        return $this->client;
+    }
+
+    /** After a timeout, phpredis would give the late reply to the next command, or forget its database. */
+    private function dropClient(): void
+    {
+        $this->failedClient = $this->client;
+        $this->client = null;
+        if ($this->failedClient instanceof ClientInterface) {
+            $this->failedClient->disconnect();
+        } else {
+            $this->failedClient->close();
+        }
+    }
+
+    /**
+     * @param list<string|int|float> $words
+     * @return array{mixed, ?string} the reply, and the server's error
+     */
+    private static function sendWithPredis(ClientInterface $client, array $words): array
+    {
+        $request = RawCommand::create(...$words);
+        $connection = $client->getConnection();
+        if (method_exists($connection, 'getClusterStrategy')) {
+            $request->setSlot($connection->getClusterStrategy()->getSlotByKey($words[1]));
+        }
+        try {
+            // `executeRaw` would return an error as a string, which PHP counts as true.
+            $reply = $client->executeCommand($request);
+        } catch (ServerException $error) {
+            return [null, $error->getMessage()];
+        }
+        // With the option `exceptions` off, an error arrives as a reply.
+        return $reply instanceof ErrorInterface ? [null, $reply->getMessage()] : [$reply, null];
+    }
+
+    /**
+     * @param string $key without the prefix, which RedisCluster adds before it chooses the server
+     * @param list<string|int|float> $words
+     * @return array{mixed, ?string} the reply, and the server's error
+     */
+    private static function sendWithPhpredis(Redis|RedisCluster $client, string $key, array $words): array
+    {
+        $client->clearLastError();
+        try {
+            $reply = $client instanceof Redis ? $client->rawCommand(...$words) : $client->rawCommand($key, ...$words);
+        } catch (Exception $error) {
+            // phpredis also throws some of the server's errors. Those begin with a word in capitals.
+            if (preg_match('/^[A-Z]+ /', $client->getLastError() ?? '') !== 1) {
+                throw $error;
+            }
+            $reply = false;
+        }
+        // `false` means nil, but also the other errors.
+        return [$reply === false ? null : $reply, $client->getLastError()];
+    }
+}

@@ -1,0 +1,129 @@
+<?php
+
+// A store for Symfony Lock. It needs Locks.php.
+
+declare(strict_types=1);
+
+namespace RedisLock;
+
+use Symfony\Component\Lock\BlockingSharedLockStoreInterface;
+use Symfony\Component\Lock\BlockingStoreInterface;
+use Symfony\Component\Lock\Exception\LockConflictedException;
+use Symfony\Component\Lock\Key;
+use Symfony\Component\Lock\Store\ExpiringStoreTrait;
+
+final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockStoreInterface
+{
+    use ExpiringStoreTrait;
+
+    private const CHANGE_PAUSE_US = 100_000;
+
+    /** @param float $initialTtl the lease in seconds, until Symfony sets the lock's own ttl */
+    public function __construct(private readonly Locks $locks, private readonly float $initialTtl = 300.0)
+    {
+    }
+
+    /** Returns the key's latest grant, which has `token` and `guard`. */
+    public function hold(Key $key): Hold
+    {
+        if (!$key->hasState(self::class)) {
+            throw new LockLost("the lock $key is not acquired");
+        }
+        [$owner, $token] = $key->getState(self::class);
+        return new Hold($this->locks->connection, (string) $key, $owner, $token);
+    }
+
+    public function save(Key $key): void
+    {
+        $this->take($key, [], waits: false);
+    }
+
+    public function saveRead(Key $key): void
+    {
+        $this->take($key, ['SHARED'], waits: false);
+    }
+
+    public function waitAndSave(Key $key): void
+    {
+        $this->take($key, [], waits: true);
+    }
+
+    public function waitAndSaveRead(Key $key): void
+    {
+        $this->take($key, ['SHARED'], waits: true);
+    }
+
+    public function putOffExpiration(Key $key, float $ttl): void
+    {
+        $key->reduceLifetime($ttl);
+        try {
+            $this->hold($key)->extend(self::milliseconds($ttl), 'EXACT');
+        } catch (LockLost $loss) {
+            throw new LockConflictedException($loss->getMessage(), 0, $loss);
+        }
+        $this->checkNotExpired($key);
+    }
+
+    public function exists(Key $key): bool
+    {
+        return $key->hasState(self::class) && $this->hold($key)->isLive();
+    }
+
+    public function delete(Key $key): void
+    {
+        if ($key->hasState(self::class)) {
+            $this->hold($key)->release();
+            $key->removeState(self::class);
+        }
+    }
+
+    /** @param list<string> $mode */
+    private function take(Key $key, array $mode, bool $waits): void
+    {
+        $hold = $key->hasState(self::class) ? $this->change($this->hold($key), $mode, $waits) : null;
+        $waitMs = $waits ? PHP_INT_MAX : 0;
+        $hold ??= $this->locks->acquire((string) $key, self::milliseconds($this->initialTtl), $waitMs, $mode);
+        if ($hold === null) {
+            throw new LockConflictedException();
+        }
+        // Symfony can serialize the key, so its state has only plain values.
+        $key->setState(self::class, [$hold->owner, $hold->token]);
+        try {
+            $this->putOffExpiration($key, $this->initialTtl);
+        } catch (LockError $error) {
+            $hold->releaseQuietly(); // Symfony does not release a lock whose `acquire` has thrown.
+            throw $error;
+        }
+    }
+
+    /**
+     * Gives a hold the mode, which it may have already. Returns null if the hold has ended.
+     *
+     * @param list<string> $mode
+     */
+    private function change(Hold $hold, array $mode, bool $waits): ?Hold
+    {
+        $connection = $this->locks->connection;
+        try {
+            // LOCK.CHANGE never waits, so a reader that wants to write polls until the other readers have left.
+            while (true) {
+                $token = $connection->sendWithRetry('LOCK.CHANGE', $hold->key, $hold->owner, $hold->token, ...$mode);
+                if (is_int($token)) {
+                    return new Hold($connection, $hold->key, $hold->owner, $token);
+                }
+                if (!$waits) {
+                    throw new LockConflictedException();
+                }
+                usleep(self::CHANGE_PAUSE_US);
+            }
+        } catch (LockLost) {
+            $hold->release(); // After an earlier change without a reply, the owner can hold another token.
+            return null;
+        }
+    }
+
+    private static function milliseconds(float $seconds): int
+    {
+        return (int) ceil($seconds * 1000);
+    }
+}

@@ -1,0 +1,230 @@
+# frozen_string_literal: true
+
+require "securerandom"
+require "socket"
+
+# Locks of redis-lock for redis-rb and redis-client. Copy this file into your project. Times are in seconds.
+module RedisLock
+  # The server has replied with an error, or has not replied.
+  class Error < StandardError; end
+
+  # Others held the lock until the wait ended.
+  class Taken < Error; end
+
+  # The lock is no longer yours. Stop the work.
+  class Lost < Error; end
+
+  # Acquires locks. It keeps no connection, so threads and forked processes can share it.
+  class Locks
+    # @param client_class [Class] Redis or RedisClient
+    # @param timeout [Numeric] the time for a connection or a reply, apart from the wait for a lock
+    # @param settings [Hash] the client's other settings, such as `url`
+    def initialize(client_class, timeout: 5, **settings)
+      @client_class = client_class
+      @timeout = timeout
+      @settings = settings
+    end
+
+    # Runs the block with the lock, and returns its result. A thread renews the lease meanwhile.
+    #
+    # @param key [String]
+    # @param ttl [Numeric] the lease
+    # @param wait [Numeric] the longest wait for the lock
+    # @yieldparam hold [Hold]
+    # @return [Object]
+    # @raise [Error] also after the block, unless the server confirms that the lock has lasted until then.
+    #   `return` and `break` skip that check.
+    def hold(key, ttl: 30, wait: 10)
+      owner = "#{Socket.gethostname}:#{Process.pid}:#{SecureRandom.hex(8)}"
+      token = acquire(key, owner, ttl, wait)
+      hold = Hold.new(connection(key, @timeout), owner, token, ttl)
+      hold.start(connection(key, [@timeout, ttl / 3.0].min))
+      result = yield hold
+      hold.confirm
+      result
+    ensure
+      hold&.finish
+    end
+
+    private
+
+    # BLOCK needs a longer timeout than the other commands, so it has its own connection.
+    def acquire(key, owner, ttl, wait)
+      waiter = connection(key, @timeout + wait)
+      block = wait.positive? ? ["BLOCK", (wait * 1000).ceil] : [] # BLOCK 0 would wait for ever.
+      reply = :none
+      reply = waiter.call("LOCK.ACQUIRE", owner, (ttl * 1000).ceil, *block)
+      raise Taken, "the lock #{key} is taken" unless reply.is_a?(Integer)
+
+      reply
+    ensure
+      waiter&.close
+      cancel(key, owner) if reply == :none
+    end
+
+    # Ends a request that the server may have granted, or may still grant.
+    def cancel(key, owner)
+      canceller = connection(key, @timeout)
+      canceller.call("LOCK.RELEASE", owner, "CANCEL", 10_000)
+    rescue Error
+      # A lease ends by itself.
+    ensure
+      canceller&.close
+    end
+
+    # With `reconnect_attempts`, the client would repeat a guarded write after a lost reply.
+    def connection(key, read_timeout)
+      client = @client_class.new(**@settings, timeout: @timeout, read_timeout: read_timeout, reconnect_attempts: 0)
+      Connection.new(client, key)
+    end
+  end
+
+  # One grant of a lock. The work uses `token`, `guard`, `lost?` and `check!`, from one thread.
+  class Hold
+    # The server's clock can run a little faster than ours.
+    TRUSTED_PART_OF_LEASE = 0.99
+    RETRY_PAUSE = 0.1
+
+    # @return [Integer] the fencing token
+    attr_reader :token
+
+    def initialize(connection, owner, token, ttl)
+      @connection = connection
+      @owner = owner
+      @token = token
+      @ttl = ttl
+      @is_lost = false
+    end
+
+    # Runs a command only if the lock is still held.
+    #
+    # @param command [Array<String, Numeric>]
+    # @return [Object] the command's reply
+    # @raise [Lost] if the command has not run, because the lock is lost
+    def guard(*command)
+      check!
+      @connection.call("LOCK.GUARD", @token, *command)
+    rescue Lost
+      @is_lost = true
+      raise
+    end
+
+    # Sends nothing, so the work can ask before each step. A lock that is lost stays lost.
+    #
+    # @return [Boolean]
+    def lost?
+      @is_lost = true if now >= @deadline
+      @is_lost
+    end
+
+    # @return [void]
+    # @raise [Lost]
+    def check!
+      raise Lost, "the lock #{@connection.key} is lost" if lost?
+    end
+
+    # Renews the lease at once, because the grant can be much older than its reply. A thread then takes over.
+    #
+    # @api private
+    def start(renewal_connection)
+      retry_once { renew(@connection) }
+      check!
+      @renewer = Thread.new do
+        keep_renewing(renewal_connection)
+      ensure
+        renewal_connection.close
+      end
+    end
+
+    # Asks the server, because the lock can have been broken since the last renewal.
+    #
+    # @api private
+    def confirm
+      check!
+      @is_lost = true unless retry_once { @connection.call("LOCK.FENCE", @token) } == 1
+      check!
+    end
+
+    # @api private
+    def finish
+      @is_lost = true
+      @renewer&.kill&.join
+      retry_once { @connection.call("LOCK.RELEASE", @owner) }
+    rescue Error
+      # A lease ends by itself.
+    ensure
+      @connection.close
+    end
+
+    private
+
+    def keep_renewing(connection)
+      sleep @ttl / 3.0
+      until lost?
+        begin
+          renew(connection)
+          sleep @ttl / 3.0
+        rescue Error => e
+          # WRONGTYPE means that the key was overwritten. After other errors, the old lease still applies.
+          @is_lost = true if e.cause.message.start_with?("WRONGTYPE")
+          sleep RETRY_PAUSE
+        end
+      end
+    end
+
+    def renew(connection)
+      sent_at = now
+      # Ruby counts 0 as true, so the reply needs a comparison.
+      @is_lost = true unless connection.call("LOCK.EXTEND", @owner, (@ttl * 1000).ceil, "TOKEN", @token) == 1
+      @deadline = sent_at + (@ttl * TRUSTED_PART_OF_LEASE)
+    end
+
+    # The second try gets past a connection that has died while idle.
+    def retry_once
+      yield
+    rescue Error
+      yield
+    end
+
+    def now
+      Process.clock_gettime(Process::CLOCK_MONOTONIC)
+    end
+  end
+
+  # Sends the commands for one lock, each at most once. After a failure, the client connects again by itself.
+  class Connection
+    # @return [String]
+    attr_reader :key
+
+    def initialize(client, key)
+      @client = client
+      @key = key
+    end
+
+    def call(command, *arguments)
+      @client.call(command, @key, *arguments)
+    rescue StandardError => e
+      raise translate(command, e)
+    end
+
+    def close
+      @client.close
+    end
+
+    private
+
+    # The two clients have different classes of errors. But the server's errors begin with a word in capitals.
+    def translate(command, error)
+      case error.message
+      when /\ASTALE /
+        Lost.new("the lock #{@key} is lost: #{error.message}")
+      when /\AERR unknown command/
+        Error.new("#{command} on #{@key} has failed: #{error.message} (has the server loaded redis-lock?)")
+      when /\A[A-Z]+ /
+        Error.new("#{command} on #{@key} has failed: #{error.message}")
+      else
+        Error.new("#{command} on #{@key} got no reply, and may have run: #{error.class}: #{error.message}")
+      end
+    end
+  end
+end
