@@ -1,6 +1,7 @@
 """Runs the holder at the top of docs/CLIENTS.md."""
 
 import sys
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -71,6 +72,17 @@ def test_it_extends_the_lease_and_stops_by_its_own_clock(site: Site) -> None:
     with pytest.raises(RuntimeError, match="lost"):
         load_hold(proxy.port, 2 * SHORT_S)("k", work)
     assert site.server.call("LOCK.INFO", "k")["held-by"][0]["owner"] == "bob"
+
+
+def test_the_release_outlasts_a_short_outage(site: Site) -> None:
+    proxy = site.add_proxy()
+
+    def work(guard: Guard, check: Check) -> None:
+        proxy.refuse()
+        threading.Timer(0.5, proxy.listen).start()
+
+    load_hold(proxy.port)("k", work)
+    assert not site.server.call("EXISTS", "k")
 
 
 def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Site) -> None:
