@@ -3,13 +3,14 @@
 # Source this file at the root of the clone. `cpu` names the processor of the programs.
 cpu=$(uname -m)
 
-# Runs apt-get with the lists and the cache in target/, not in /var.
+# Runs apt-get with the lists and the cache in target/, not in /var. Containers turn the cache of the lists off.
 apt() {
   local arch=${cpu/x86_64/amd64}
   apt-get -q -o APT::Architecture="${arch/aarch64/arm64}" -o APT::Architectures="${arch/aarch64/arm64}" \
     -o Dir::State="$apt" -o Dir::State::status="$apt/status" -o Dir::Cache="$apt/cache" \
     -o Dir::Etc::sourcelist="$apt/sources.list" -o Dir::Etc::sourceparts=/dev/null \
     -o Dir::Etc::preferencesparts=/dev/null -o APT::Install-Recommends=false -o APT::Sandbox::User=root \
+    -o Dir::Cache::pkgcache=pkgcache.bin -o Dir::Cache::srcpkgcache=srcpkgcache.bin \
     -o APT::Default-Release= -o Debug::NoLocking=true "$@"
 }
 
@@ -22,13 +23,13 @@ unpack() {
   {
     flock 9 # Several test scripts can use one suite at once.
     mkdir -p "$apt/lists/partial" "$apt/cache/archives/partial"
-    : >"$apt/status"
+    [ -e "$apt/status" ] || : >"$apt/status"
     printf "%s [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main\n" deb deb-src \
       >"$apt/sources.list"
     apt update
     apt install -y --download-only "${@:3}"
     for archive in "$apt"/cache/archives/*.deb; do dpkg -x "$archive" "$folder"; done
-    rm -r "$apt/cache"
+    rm -r "$apt/cache/archives"
   } 9<"$apt"
 }
 
