@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 import redis
-from servers import PATIENCE_S, ROOT, eventually
+from servers import PATIENCE_S, ROOT, Server, eventually
 from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
 
 RECIPES = (ROOT / "docs/RECIPES.md").read_text()
@@ -46,6 +46,14 @@ class Hosts:
         assert self.run_one() == (0, ""), "a host with a slow clock does not repeat the job"
 
 
+def end_outage_after_three_refusals(server: Server) -> None:
+    def count_refusals() -> int:
+        return int(server.call("INFO", "errorstats").get("errorstat_NOREPLICAS", {}).get("count", 0))
+
+    eventually("the host tries again", lambda: count_refusals() >= 3)
+    server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+
+
 @each_script
 def test_the_job_runs_once(site: Site, script: str) -> None:
     Hosts(site, script, site.server.port).assert_one_run()
@@ -79,6 +87,24 @@ def test_a_silent_connection_does_not_stop_the_job(site: Site, script: str, comm
         eventually("it is silent", lambda: any(link.is_cut and link.has_sent(command) for link in proxy.links))
         proxy.silent_after = None
         assert host.result() == (0, "made\n")
+
+
+def test_the_first_script_outlasts_a_short_outage(site: Site) -> None:
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    with ThreadPoolExecutor() as threads:
+        host = threads.submit(Hosts(site, WITH_REDIS_CLI, site.server.port).run_one)
+        end_outage_after_three_refusals(site.server)
+        assert host.result() == (0, "made\n")
+
+
+def test_the_end_of_the_job_is_recorded_after_a_short_outage(site: Site) -> None:
+    hosts = Hosts(site, WITH_TAKEOVER, site.server.port)
+    hosts.set_job(f"echo made; redis-cli -p {site.server.port} CONFIG SET min-replicas-to-write 1 >/dev/null")
+    with ThreadPoolExecutor() as threads:
+        host = threads.submit(hosts.run_one)
+        end_outage_after_three_refusals(site.server)
+        assert host.result() == (0, "made\n")
+    assert hosts.run_one() == (0, "")
 
 
 @each_script
@@ -115,18 +141,27 @@ def test_another_host_takes_over_a_failed_job(site: Site) -> None:
     hosts.assert_one_run()
 
 
+def test_the_user_of_operations_may_use_the_keys_of_the_seats(site: Site) -> None:
+    (keys,) = re.findall(r"ACL SETUSER app .*(~\S+)", (ROOT / "docs/OPERATIONS.md").read_text())
+    site.server.call("ACL", "SETUSER", "app", "on", "nopass", "+@all", keys)
+    ((lock, data),) = re.findall(r"the lock `(\S+)` guards `(\S+)`", RECIPES)
+    site.server.call("AUTH", "app", "any")
+    token = site.server.call("LOCK.ACQUIRE", lock, "alice", 600_000)
+    assert site.server.call("LOCK.GUARD", lock, token, "SET", data, "alice") == "OK"
+
+
 def test_a_waiter_with_queue_hears_of_its_grant_in_a_cluster(site: Site) -> None:
     (channel,) = re.findall(r"`SSUBSCRIBE (\S+)`", RECIPES)
     nodes = site.use_cluster()
-    master = nodes[nodes[0].call("CLUSTER", "KEYSLOT", "seat:42") // 8192]
-    request = ["LOCK.ACQUIRE", "seat:42", "bob", 30_000, "QUEUE", 10_000, "NOTIFY"]
-    master.call("LOCK.ACQUIRE", "seat:42", "alice", 600_000)
+    master = nodes[nodes[0].call("CLUSTER", "KEYSLOT", "seat:{42}") // 8192]
+    request = ["LOCK.ACQUIRE", "seat:{42}", "bob", 30_000, "QUEUE", 10_000, "NOTIFY"]
+    master.call("LOCK.ACQUIRE", "seat:{42}", "alice", 600_000)
     with pytest.raises(redis.exceptions.ClusterCrossSlotError):
         master.call(*request, "worker-7")
     with closing(master.client.pubsub()) as subscription:
         subscription.ssubscribe(channel)
         assert subscription.get_message(timeout=PATIENCE_S)["type"] == "ssubscribe"
         assert master.call(*request, channel) is None
-        master.call("LOCK.RELEASE", "seat:42", "alice")
+        master.call("LOCK.RELEASE", "seat:{42}", "alice")
         assert subscription.get_message(timeout=PATIENCE_S)["data"] == "bob"
     assert isinstance(master.call(*request, channel), int)

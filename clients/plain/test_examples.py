@@ -19,8 +19,9 @@ def test_it_waits_works_and_releases(site: Site, holder: Holder) -> None:
     site.server.call("LOCK.RELEASE", "k", "bob")
     assert int(alice.read("held")) == site.server.call("LOCK.FENCE", "k")
     assert ask(alice, "guard GET data", "ok") == "null"
-    ask(alice, "guard SET data 7", "ok")
-    assert ask(alice, "guard GET data", "ok") == '"7"'
+    assert ask(alice, "guard LPOP data 2", "ok") == "null"
+    assert ask(alice, "guard SET data 7", "ok") == '"OK"'
+    assert ask(alice, "guard MGET data other", "ok") == '["7",null]'
     assert "WRONGTYPE" in ask(alice, "guard LPOP data", "error")
     ask(alice, "check", "ok")
     ask(alice, "done", "ok")
@@ -107,6 +108,17 @@ def test_a_paused_holder_learns_of_its_loss_and_writes_nothing(site: Site, holde
     ask(alice, "done", "lost")
     assert site.server.call("KEYS", "*") == ["k"]
     assert site.server.call("LOCK.FENCE", "k", token) == 1
+
+
+def test_a_grant_that_has_expired_on_its_way_starts_no_work(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.ACQUIRE", PATIENCE_S
+    alice = holder.start(site, proxy.port, Settings(ttl=0.2, wait=20))
+    alice.send("lock k")
+    eventually("she asks", lambda: "cmdstat_lock.acquire" in site.server.call("INFO", "commandstats"))
+    assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 20_000)
+    proxy.is_hurried.set()
+    alice.read("taken" if holder.example == "laravel" else "lost")
 
 
 def test_a_restart_without_data_ends_the_hold(site: Site, holder: Holder) -> None:

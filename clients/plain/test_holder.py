@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -37,7 +38,7 @@ def no_work(guard: Guard, check: Check) -> None:
 def test_it_runs_as_typed(site: Site) -> None:
     lines = [output(sys.executable, "-c", program(site.server.port)) for _ in range(2)]
     assert lines == ["You are visitor 1", "You are visitor 2"]
-    assert site.server.call("KEYS", "*") == ["{visits}:count"]
+    assert site.server.call("KEYS", "*") == ["page:{7}:visits"]
 
 
 def test_only_a_token_starts_the_work(site: Site) -> None:
@@ -74,6 +75,21 @@ def test_it_extends_the_lease_and_stops_by_its_own_clock(site: Site) -> None:
     assert site.server.call("LOCK.INFO", "k")["held-by"][0]["owner"] == "bob"
 
 
+def test_it_reports_a_lock_that_was_broken_during_the_work(site: Site) -> None:
+    with pytest.raises(RuntimeError, match="lost"):
+        load_hold(site.server.port)("k", lambda guard, check: site.server.call("DEL", "k"))
+
+
+def test_an_overwritten_key_ends_the_lease_at_the_next_extension(site: Site) -> None:
+    def work(guard: Guard, check: Check) -> None:
+        site.server.call("SET", "k", "data")
+        eventually("the check fails", check)
+
+    with pytest.raises(RuntimeError, match="lost"):
+        load_hold(site.server.port, SHORT_S)("k", work)
+    assert site.server.call("INFO", "errorstats")["errorstat_WRONGTYPE"]["count"] <= 2, "one EXTEND, and the RELEASE"
+
+
 def test_the_release_outlasts_a_short_outage(site: Site) -> None:
     proxy = site.add_proxy()
 
@@ -81,7 +97,8 @@ def test_the_release_outlasts_a_short_outage(site: Site) -> None:
         proxy.refuse()
         threading.Timer(0.5, proxy.listen).start()
 
-    load_hold(proxy.port)("k", work)
+    with suppress(redis.ConnectionError):
+        load_hold(proxy.port)("k", work)
     assert not site.server.call("EXISTS", "k")
 
 
@@ -92,22 +109,22 @@ def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Sit
     hold = load_hold(proxy.port, SHORT_S)
 
     def count(mark: str, guard: Guard, check: Check) -> None:
-        visits, is_done = guard("MGET", "{visits}:count", mark)
+        visits, is_done = guard("MGET", "page:{7}:visits", mark)
         if not is_done:
-            guard("MSET", "{visits}:count", int(visits or 0) + 1, mark, "done")
+            guard("MSET", "page:{7}:visits", int(visits or 0) + 1, mark, "done")
 
     def do_job(number: int) -> None:
         for _ in range(1000):
             try:
-                hold("visits", partial(count, f"{{visits}}:job-{number}"))
+                hold("page:{7}", partial(count, f"page:{{7}}:job-{number}"))
                 return
             except (redis.RedisError, RuntimeError):
                 time.sleep(0.05)
 
     with ThreadPoolExecutor(8) as workers:
         jobs = workers.map(do_job, range(400))
-        eventually("they count", lambda: int(server.call("GET", "{visits}:count") or 0) >= 50)
+        eventually("they count", lambda: int(server.call("GET", "page:{7}:visits") or 0) >= 50)
         server.kill()
         assert server.start()
         assert len(list(jobs)) == 400
-    assert server.call("GET", "{visits}:count") == "400"
+    assert server.call("GET", "page:{7}:visits") == "400"

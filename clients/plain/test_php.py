@@ -125,6 +125,37 @@ def test_a_client_that_has_failed_is_never_used_again(site: Site, suite: str) ->
     assert php(suite, code).endswith("must return a new client each time")
 
 
+def test_a_client_whose_set_up_has_failed_is_replaced(site: Site, suite: str) -> None:
+    code = f"""
+        $databases = [5, 999, 999, null, null]; // A failed request connects again for its CANCEL.
+        $locks = new RedisLock\\Locks(function () use (&$databases) {{
+            $redis = new Redis();
+            if ($database = array_pop($databases)) {{
+                $redis->connect('127.0.0.1', {site.server.port});
+                $redis->select($database);
+            }}
+            return $redis;
+        }});
+        for ($try = 0; $try < 3; $try++) {{
+            try {{ $locks->acquire('k', 600000); }} catch (RedisLock\\LockError) {{ echo 'x'; }}
+        }}"""
+    assert php(suite, code) == "xx"
+    assert list(site.server.call("INFO", "keyspace")) == ["db5"]
+
+
+def test_a_forked_process_gets_its_own_connection(site: Site, suite: str) -> None:
+    code = """
+        $connection = fn () => $locks->connection->send('CLIENT', 'ID');
+        $before = $connection();
+        if (pcntl_fork() === 0) {
+            say($connection() === $before);
+            exit;
+        }
+        pcntl_wait($status);
+        say($connection() === $before);"""
+    assert with_locks(site, suite, code) == "[false][true]"
+
+
 def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -> None:
     code = r"""
         $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
@@ -206,24 +237,24 @@ class Fpm:
 
 def test_a_session_frees_the_lock_of_a_dead_request_in_fpm(site: Site, suite: str) -> None:
     def is_held() -> bool:
-        return bool(site.server.call("EXISTS", "{report}:lock"))
+        return bool(site.server.call("EXISTS", "report:{7}"))
 
     fatal_error = "ini_set('memory_limit', '8M'); return str_repeat('x', 20_000_000);"
     fpm = Fpm(site, suite)
     try:
         fpm.request("return json_encode([PHP_SAPI, extension_loaded('pcntl'), PHP_ZTS]);").wait()
-        assert site.server.call("GET", "{report}:text") in ('["fpm-fcgi",false,0]', '["fpm-fcgi",false,false]')
+        assert site.server.call("GET", "report:{7}:text") in ('["fpm-fcgi",false,0]', '["fpm-fcgi",false,false]')
 
         fpm.request(fatal_error).wait()
         eventually("a fatal error frees the lock", lambda: not is_held())
 
         fpm.request("sleep(600);")
         eventually("the request holds the lock", is_held)
-        worker = site.server.call("LOCK.INFO", "{report}:lock")["held-by"][0]["owner"].split(":")[1]
+        worker = site.server.call("LOCK.INFO", "report:{7}")["held-by"][0]["owner"].split(":")[1]
         os.kill(int(worker), signal.SIGKILL)
         eventually("the worker's death frees the lock", lambda: not is_held())
 
         fpm.request(fatal_error, connect="pconnect").wait()
-        assert site.server.call("LOCK.ACQUIRE", "{report}:lock", "bob", 1000, "BLOCK", 500) is None, "not with pconnect"
+        assert site.server.call("LOCK.ACQUIRE", "report:{7}", "bob", 1000, "BLOCK", 500) is None, "not with pconnect"
     finally:
         fpm.stop()

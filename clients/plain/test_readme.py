@@ -30,9 +30,9 @@ def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
         Cache::put('page', 7);
         echo ' ', Cache::get('page');"""
     assert php(suite, application + first + symfony + registration + laravel + own_lock) == "false throws 7"
-    assert site.server.call("MGET", "{seat:42}:guest", "{invoice:7}:state") == ["alice", "paid"]
+    assert site.server.call("MGET", "seat:{42}:guest", "invoice:{7}:state") == ["alice", "paid"]
     site.server.call("SELECT", 1)
-    assert site.server.call("GET", "app:{order:7}:state") == "paid"
+    assert site.server.call("GET", "app:order:{7}:state") == "paid"
 
 
 def test_ruby(site: Site, suite: str) -> None:
@@ -40,4 +40,4 @@ def test_ruby(site: Site, suite: str) -> None:
     code = code.replace("localhost:6379", f"127.0.0.1:{site.server.port}")
     code = code.replace('require_relative "', f'require "{ROOT}/examples/ruby/')
     assert ruby(suite, code).removeprefix("The token is ").isdigit()
-    assert site.server.call("GET", "{seat:42}:guest") == "alice"
+    assert site.server.call("GET", "seat:{42}:guest") == "alice"

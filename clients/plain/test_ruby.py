@@ -57,6 +57,14 @@ def test_the_clock_ends_a_lease_on_a_silent_server(site: Site, holder: Holder) -
     ask(alice, "guard SET data alice", "lost")
 
 
+def test_a_write_works_after_the_server_has_closed_the_idle_connection(site: Site, holder: Holder) -> None:
+    site.server.call("CONFIG", "SET", "timeout", SHORT_S)
+    alice = holder.start(site, site.server.port, Settings())
+    ask(alice, "lock k", "held")
+    eventually("it is closed", lambda: len(site.server.client.client_list()) == 1)
+    ask(alice, "guard SET data 7", "ok")
+
+
 def test_a_wait_can_be_longer_than_the_timeout(site: Site, holder: Holder) -> None:
     alice = holder.start(site, site.server.port, Settings(wait=SHORT_S + 1, timeout=SHORT_S))
     site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)

@@ -115,7 +115,11 @@ final class LaravelLock extends Lock
     private function acquireWithin(int $waitMs): bool
     {
         $ttlMs = $this->leaseMs($this->seconds);
-        $hold = $this->locks->acquire($this->name, $ttlMs, $waitMs, name: (string) $this->owner);
+        try {
+            $hold = $this->locks->acquire($this->name, $ttlMs, $waitMs, name: (string) $this->owner);
+        } catch (LockLost) {
+            return false;
+        }
         if ($hold === null) {
             return false;
         }

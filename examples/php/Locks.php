@@ -12,6 +12,7 @@ use Predis\ClientInterface;
 use Predis\Command\RawCommand;
 use Predis\Response\ErrorInterface;
 use Predis\Response\ServerException;
+use Predis\Response\Status;
 use Redis;
 use RedisCluster;
 use RuntimeException;
@@ -68,7 +69,6 @@ final class Locks
             throw new LockTaken("the lock $key is taken");
         }
         try {
-            $hold->extend($ttlMs); // The grant can be much older than its reply.
             $result = $work($hold);
             if (!$hold->isLive()) {
                 throw new LockLost("the lock $key was lost during the work");
@@ -84,6 +84,7 @@ final class Locks
      *
      * @param list<string> $options further words for LOCK.ACQUIRE, such as SHARED
      * @param ?string $name the readable part of the owner
+     * @throws LockLost if the lease has expired before the grant arrived
      */
     public function acquire(string $key, int $ttlMs, int $waitMs = 0, array $options = [], ?string $name = null): ?Hold
     {
@@ -97,11 +98,16 @@ final class Locks
                 $block = $blockMs > 0 ? ['BLOCK', $blockMs] : []; // BLOCK 0 would wait for ever.
                 $token = $this->connection->send('LOCK.ACQUIRE', $key, $owner, $ttlMs, ...$block, ...$options);
             } while ($token === null && $waitMs > 0);
+            if (!is_int($token)) {
+                return null;
+            }
+            $hold = new Hold($this->connection, $key, $owner, $token);
+            $hold->extend($ttlMs); // The grant can be much older than its reply.
+            return $hold;
         } catch (Throwable $error) {
             $this->cancel($key, $owner);
             throw $error;
         }
-        return is_int($token) ? new Hold($this->connection, $key, $owner, $token) : null;
     }
 
     /** Ends a request that the server may have granted, or may still grant. */
@@ -179,6 +185,8 @@ final class Connection
 {
     private Redis|RedisCluster|ClientInterface|null $client = null;
     private ?object $failedClient = null;
+    private string $prefix = '';
+    private int $processId = 0;
 
     public function __construct(private readonly Closure $connect)
     {
@@ -187,7 +195,7 @@ final class Connection
     public function send(string $command, string $key, string|int|float ...$arguments): mixed
     {
         $client = $this->client();
-        $words = [$command, $this->prefixed($key), ...$arguments];
+        $words = [$command, $this->prefix . $key, ...$arguments];
         try {
             [$reply, $error] = $client instanceof ClientInterface
                 ? self::sendWithPredis($client, $words)
@@ -202,8 +210,9 @@ final class Connection
         if (str_starts_with($error, 'STALE')) {
             throw new LockLost("the lock $key is lost: $error");
         }
-        if (str_starts_with($error, 'READONLY')) {
-            $this->dropClient(); // A new client can find the new master.
+        // A replica stays a replica, and a full server closes the connection.
+        if (str_starts_with($error, 'READONLY') || str_starts_with($error, 'ERR max number of clients')) {
+            $this->dropClient();
         }
         $hint = str_starts_with($error, 'ERR unknown command') ? ' (has the server loaded redis-lock?)' : '';
         throw new LockError("$command on $key has failed: $error$hint");
@@ -222,24 +231,43 @@ final class Connection
     /** The clients add their prefix only to commands that they know. */
     public function prefixed(string $key): string
     {
-        $client = $this->client();
-        if ($client instanceof ClientInterface) {
-            return $client->getOptions()->prefix?->getPrefix() . $key;
-        }
-        return $client->_prefix($key);
+        $this->client();
+        return $this->prefix . $key;
     }
 
     private function client(): Redis|RedisCluster|ClientInterface
     {
-        try {
-            $this->client ??= ($this->connect)();
-        } catch (Exception $cause) {
-            throw new LockError("cannot connect to Redis: {$cause->getMessage()}", 0, $cause);
-        }
-        if ($this->client === $this->failedClient) {
-            throw new LockError('the function that connects must return a new client each time');
+        // After a fork, two processes on one connection would read each other's replies.
+        if ($this->client === null || $this->processId !== getmypid()) {
+            try {
+                $this->client = $this->newClient();
+            } catch (Exception $cause) {
+                throw new LockError("cannot connect to Redis: {$cause->getMessage()}", 0, $cause);
+            }
+            $this->processId = getmypid();
         }
         return $this->client;
+    }
+
+    private function newClient(): Redis|RedisCluster|ClientInterface
+    {
+        $client = ($this->connect)();
+        if ($client === $this->client || $client === $this->failedClient) {
+            throw new RuntimeException('the function that connects must return a new client each time');
+        }
+        if ($client instanceof ClientInterface) {
+            $this->prefix = $client->getOptions()->prefix?->getPrefix() ?? '';
+            return $client;
+        }
+        // A failed `select` only returns false, and the client would go on in database 0.
+        if ($client->getLastError() !== null) {
+            throw new RuntimeException($client->getLastError());
+        }
+        // These options give the same replies as Predis.
+        $client->setOption(Redis::OPT_REPLY_LITERAL, true);
+        $client->setOption(Redis::OPT_NULL_MULTIBULK_AS_NULL, true);
+        $this->prefix = $client->_prefix('');
+        return $client;
     }
 
     /** After a timeout, phpredis would give the late reply to the next command, or forget its database. */
@@ -272,7 +300,10 @@ final class Connection
             return [null, $error->getMessage()];
         }
         // With the option `exceptions` off, an error arrives as a reply.
-        return $reply instanceof ErrorInterface ? [null, $reply->getMessage()] : [$reply, null];
+        if ($reply instanceof ErrorInterface) {
+            return [null, $reply->getMessage()];
+        }
+        return [$reply instanceof Status ? (string) $reply : $reply, null];
     }
 
     /**
@@ -293,6 +324,14 @@ final class Connection
             $reply = false;
         }
         // `false` means nil, but also the other errors.
-        return [$reply === false ? null : $reply, $client->getLastError()];
+        return [self::withNulls($reply), $client->getLastError()];
+    }
+
+    private static function withNulls(mixed $reply): mixed
+    {
+        if (is_array($reply)) {
+            return array_map(self::withNulls(...), $reply);
+        }
+        return $reply === false ? null : $reply;
     }
 }

@@ -88,16 +88,11 @@ final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockSt
         }
         // Symfony can serialize the key, so its state has only plain values.
         $key->setState(self::class, [$hold->owner, $hold->token]);
-        try {
-            $this->putOffExpiration($key, $this->initialTtl);
-        } catch (LockError $error) {
-            $hold->releaseQuietly(); // Symfony does not release a lock whose `acquire` has thrown.
-            throw $error;
-        }
+        $key->reduceLifetime($this->initialTtl);
     }
 
     /**
-     * Gives a hold the mode, which it may have already. Returns null if the hold has ended.
+     * Gives a hold the mode, which it may have already, and a new lease. Returns null if the hold has ended.
      *
      * @param list<string> $mode
      */
@@ -109,7 +104,9 @@ final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockSt
             while (true) {
                 $token = $connection->sendWithRetry('LOCK.CHANGE', $hold->key, $hold->owner, $hold->token, ...$mode);
                 if (is_int($token)) {
-                    return new Hold($connection, $hold->key, $hold->owner, $token);
+                    $changed = new Hold($connection, $hold->key, $hold->owner, $token);
+                    $changed->extend(self::milliseconds($this->initialTtl));
+                    return $changed;
                 }
                 if (!$waits) {
                     throw new LockConflictedException();

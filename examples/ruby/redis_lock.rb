@@ -14,6 +14,11 @@ module RedisLock
   # The lock is no longer yours. Stop the work.
   class Lost < Error; end
 
+  # @return [Float] seconds on a clock that never jumps
+  def self.now
+    Process.clock_gettime(Process::CLOCK_MONOTONIC)
+  end
+
   # Acquires locks. It keeps no connection, so threads and forked processes can share it.
   class Locks
     # @param client_class [Class] Redis or RedisClient
@@ -44,6 +49,11 @@ module RedisLock
       result
     ensure
       hold&.finish
+    end
+
+    # The default would show the password.
+    def inspect
+      "#<RedisLock::Locks>"
     end
 
     private
@@ -113,7 +123,7 @@ module RedisLock
     #
     # @return [Boolean]
     def lost?
-      @is_lost = true if now >= @deadline
+      @is_lost = true if RedisLock.now >= @deadline
       @is_lost
     end
 
@@ -173,35 +183,37 @@ module RedisLock
     end
 
     def renew(connection)
-      sent_at = now
+      sent_at = RedisLock.now
       # Ruby counts 0 as true, so the reply needs a comparison.
       @is_lost = true unless connection.call("LOCK.EXTEND", @owner, (@ttl * 1000).ceil, "TOKEN", @token) == 1
       @deadline = sent_at + (@ttl * TRUSTED_PART_OF_LEASE)
     end
 
-    # The second try gets past a connection that has died while idle.
+    # The second try gets past a lost reply or a broken connection.
     def retry_once
       yield
     rescue Error
       yield
     end
-
-    def now
-      Process.clock_gettime(Process::CLOCK_MONOTONIC)
-    end
   end
 
   # Sends the commands for one lock, each at most once. After a failure, the client connects again by itself.
   class Connection
+    # A server or a proxy can close an idle connection. A write that fails there could not be repeated safely.
+    MAX_IDLE = 1
+
     # @return [String]
     attr_reader :key
 
     def initialize(client, key)
       @client = client
       @key = key
+      @used_at = RedisLock.now
     end
 
     def call(command, *arguments)
+      close if RedisLock.now - @used_at > MAX_IDLE
+      @used_at = RedisLock.now
       @client.call(command, @key, *arguments)
     rescue StandardError => e
       raise translate(command, e)

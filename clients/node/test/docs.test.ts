@@ -42,16 +42,16 @@ suite('programs with ioredis', {
 
   async BullMQ(scene) {
     const server = await scene.server();
-    await server.take('account:7');
+    await server.take('account:{7}');
     const queue = new Queue('deposits', { connection: { host, port: server.port } });
     await times(10, () => queue.add('deposit', { id: 7, amount: 5 }));
     await queue.close();
     const program = scene.node(programOf(RECIPES, '## A BullMQ worker', server.port));
-    await server.waiters('account:7', 10);
+    await server.waiters('account:{7}', 10);
     program.child.kill('SIGTERM');
-    await server.free('account:7');
+    await server.free('account:{7}');
     assert.equal(await program.ended, 0, program.output);
-    assert.equal(await server.redis.get('{account:7}:balance'), '50');
+    assert.equal(await server.redis.get('account:{7}:balance'), '50');
     assert.equal(await countGuards(server), 10 + 10, 'each job reads and writes with guard');
   },
 }, ['ioredis']);
@@ -65,16 +65,16 @@ suite('programs with node-redis', {
     const url = `http://${host}:${/port (\d+)/.exec(program.output)?.[1]}/seats/1/alice`;
     const book = async (signal?: AbortSignal) => (await fetch(url, { method: 'POST', signal })).status;
 
-    await server.take('seat:1');
+    await server.take('seat:{1}');
     const browser = new AbortController();
     const left = assert.rejects(book(browser.signal));
-    await server.waiters('seat:1', 1);
+    await server.waiters('seat:{1}', 1);
     browser.abort();
     await left;
-    await eventually('it leaves before its wait ends', async () => !(await server.info('seat:1', 'waiters')), 4000);
-    await server.free('seat:1');
+    await eventually('it leaves before its wait ends', async () => !(await server.info('seat:{1}', 'waiters')), 4000);
+    await server.free('seat:{1}');
     assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
     assert.equal(await countGuards(server), 4 + 1, 'each request reads with guard, and one writes');
-    assert.equal(await server.redis.get('{seat:1}:guest'), 'alice', 'the data is in the slot of its lock');
+    assert.equal(await server.redis.get('seat:{1}:guest'), 'alice', 'the data is in the slot of its lock');
   },
 }, ['node-redis']);

@@ -96,7 +96,7 @@ def slow():
     (tmp_path / "tasks.py").write_text(program(RECIPES, "## A Celery task", server) + slow)
     with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
         python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
-        eventually("all deposits arrive", lambda: server.call("GET", "{account:7}:balance") == "30")
+        eventually("all deposits arrive", lambda: server.call("GET", "account:{7}:balance") == "30")
         assert count_guards(server) == 30 + 30, "each task reads and writes with guard"
         python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
         eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
@@ -136,15 +136,15 @@ async def start_leader():
     ):
         assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
         assert count_guards(server) == 10 + 1, "each request reads with guard, and one writes"
-        assert server.call("GET", "{seat:1}:guest") == "alice", "the data is in the slot of its lock"
+        assert server.call("GET", "seat:{1}:guest") == "alice", "the data is in the slot of its lock"
         assert post("/lead") == 200
         eventually("a background task holds a lock", lambda: server.call("EXISTS", "leader"))
-        server.call("LOCK.ACQUIRE", "seat:2", "other", 600_000)
+        server.call("LOCK.ACQUIRE", "seat:{2}", "other", 600_000)
         late = guests.submit(book, 2)
-        eventually("the request waits", lambda: server.waiters("seat:2"))
+        eventually("the request waits", lambda: server.waiters("seat:{2}"))
         web.terminate()
         time.sleep(0.3)
-        server.call("DEL", "seat:2")
+        server.call("DEL", "seat:{2}")
         assert late.result() == 200, "a graceful shutdown lets the request finish"
         if command.startswith("uvicorn"):  # The master of gunicorn can miss a signal on a busy machine.
             eventually("the lock of the task is freed", lambda: not server.call("EXISTS", "leader"))
