@@ -3,7 +3,8 @@
 # Source this file at the root of the clone. `cpu` names the processor of the programs.
 cpu=$(uname -m)
 
-# Runs apt-get with the lists and the cache in target/, not in /var. Containers turn the cache of the lists off.
+# Runs apt-get with the lists and the cache in target/, not in /var. It names the cache files, because container
+# images turn them off.
 apt() {
   local arch=${cpu/x86_64/amd64}
   apt-get -q -o APT::Architecture="${arch/aarch64/arm64}" -o APT::Architectures="${arch/aarch64/arm64}" \

@@ -177,6 +177,19 @@ def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -
     assert site.server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
 
 
+def test_symfony_keeps_no_lock_for_an_expired_key(site: Site, suite: str) -> None:
+    code = r"""
+        $key = new Symfony\Component\Lock\Key('k');
+        $key->reduceLifetime(0);
+        try {
+            (new RedisLock\SymfonyStore($locks))->save($key);
+        } catch (Symfony\Component\Lock\Exception\LockExpiredException) {
+            say('expired');
+        }"""
+    assert with_locks(site, suite, code) == '["expired"]'
+    assert not site.server.call("EXISTS", "k")
+
+
 def test_a_reader_of_symfony_waits_to_become_a_writer(site: Site, suite: str) -> None:
     site.server.call("LOCK.ACQUIRE", "k", "bob", SHORT_S * 1000, "SHARED")
     code = r"""

@@ -10,7 +10,7 @@ from site_under_test import Site
 
 pytestmark = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
 # A third of this lease is a renewal's timeout, and two thirds are left for an outage.
-TTL_S = 2 * SHORT_S
+TTL_S = 3 * SHORT_S
 
 
 def count_extensions(server: Server) -> int:
@@ -42,8 +42,9 @@ def test_a_renewal_finds_a_broken_lock(site: Site, holder: Holder, breaker: str)
     alice = holder.start(site, site.server.port, Settings(ttl=TTL_S))
     ask(alice, "lock k", "held")
     site.server.call(*breaker.split())
+    before = count_extensions(site.server)
     wait_for_loss(alice)
-    assert count_extensions(site.server) <= 2, "the first renewal has found it, and not the end of the lease"
+    assert count_extensions(site.server) - before <= 1, "the next renewal has found it, and not the end of the lease"
     ask(alice, "done", "lost")
 
 

@@ -130,7 +130,7 @@ def test_redis_rb_repeats_commands_unless_it_is_told_not_to(site: Site, suite: s
         proxy.lose_replies(rb"INCR", 1)
         code = f"""
             require "redis"
-            redis = Redis.new(host: "127.0.0.1", port: {proxy.port}, db: 5, {settings})
+            redis = Redis.new(host: "127.0.0.1", port: {proxy.port}, db: 5, timeout: 30, {settings})
             token = redis.call("LOCK.ACQUIRE", "k", "alice", 600_000)
             redis.call("LOCK.GUARD", "k", token, "INCR", "n") rescue nil"""
         ruby(suite, code)

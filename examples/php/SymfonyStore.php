@@ -89,6 +89,7 @@ final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockSt
         // Symfony can serialize the key, so its state has only plain values.
         $key->setState(self::class, [$hold->owner, $hold->token]);
         $key->reduceLifetime($this->initialTtl);
+        $this->checkNotExpired($key);
     }
 
     /**
