@@ -291,7 +291,9 @@ async def test_a_write_to_a_closed_transport_is_repeated(
             async with locks.lock("k"):
                 await asyncio.sleep(0.05)
 
-    monkeypatch.setattr(valkey.asyncio.Connection, "send_command", send_or_fail)
     locks = AsyncLocks(valkey.asyncio.Valkey(host=HOST, port=server.port), ttl=LONG, wait=30)
+    async with locks.lock("first"):  # Before the first reply, two failures in a row count as a wrong address.
+        pass
+    monkeypatch.setattr(valkey.asyncio.Connection, "send_command", send_or_fail)
     await asyncio.gather(work(), work(), work())
     await locks.close()
