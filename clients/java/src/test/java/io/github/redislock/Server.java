@@ -8,6 +8,7 @@ import io.lettuce.core.api.StatefulRedisConnection;
 import io.lettuce.core.api.sync.RedisCommands;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.net.BindException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
@@ -15,7 +16,9 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.regex.Matcher;
@@ -31,6 +34,9 @@ public final class Server implements AutoCloseable {
             .toString();
     private static final String PROGRAM = System.getenv().getOrDefault("REDIS_SERVER", "redis-server");
     private static final RedisClient CLIENT = RedisClient.create();
+    private static final int FIRST_PORT = 4_000;
+    private static final int PORT_COUNT = 2_000;
+    private static final AtomicInteger NEXT_PORT = new AtomicInteger(new Random().nextInt(PORT_COUNT));
 
     public final int port;
     private final Process process;
@@ -79,10 +85,17 @@ public final class Server implements AutoCloseable {
         return new Server("sentinel monitor main 127.0.0.1 " + master.port + " 1");
     }
 
+    /** Returns a port below the ephemeral ones, which any new connection could take before the server binds them. */
     public static int freePort() throws IOException {
-        try (var socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            return socket.getLocalPort();
+        for (int tries = 0; tries < PORT_COUNT; tries++) {
+            int port = FIRST_PORT + NEXT_PORT.getAndIncrement() % PORT_COUNT;
+            try (var socket = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
+                return socket.getLocalPort();
+            } catch (BindException e) {
+                // Another program has this port.
+            }
         }
+        throw new IOException("no port is free");
     }
 
     /** Waits for at most 90 s, so that a busy machine fails no test. */
