@@ -1,13 +1,3 @@
-from collections.abc import Iterator
-from pathlib import Path
+from site_under_test import site
 
-import pytest
-from site_under_test import Site
-
-
-@pytest.fixture
-def site(tmp_path: Path) -> Iterator[Site]:
-    site = Site(tmp_path)
-    yield site
-    for process in reversed(site.running):
-        process.kill()
+__all__ = ["site"]

@@ -3,9 +3,11 @@
 import json
 import os
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
 from processes import Process
 from proxy import Proxy, Rewrite
 from servers import ROOT, Server, eventually, free_port
@@ -97,3 +99,11 @@ class Site:
         process = Process(command, env=self.env, cwd=self.folder, start_new_session=True)
         self.running.append(process)
         return process
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    site = Site(tmp_path)
+    yield site
+    for process in reversed(site.running):
+        process.kill()

@@ -1,17 +1,8 @@
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 from scene import SUITES
-from site_under_test import Site
+from site_under_test import site
 
-
-@pytest.fixture
-def site(tmp_path: Path) -> Iterator[Site]:
-    site = Site(tmp_path)
-    yield site
-    for process in reversed(site.running):
-        process.kill()
+__all__ = ["site", "suite"]
 
 
 @pytest.fixture(params=SUITES)

@@ -92,12 +92,8 @@ def output(*command: str) -> str:
     return done.stdout.strip()
 
 
-def php_command(suite: str, code: str) -> list[str]:
-    return [program(suite, "php"), "-r", f"require '{HERE}/prelude.php'; {code}"]
-
-
 def php(suite: str, code: str) -> str:
-    return output(*php_command(suite, code))
+    return output(program(suite, "php"), "-r", f"require '{HERE}/prelude.php'; {code}")
 
 
 def ruby(suite: str, code: str) -> str:
