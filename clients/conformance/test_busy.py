@@ -152,15 +152,30 @@ def test_tries_after_own_releases_in_a_burst(scene: Scene) -> None:
 
 @pytest.mark.setups("sentinel")
 def test_cancelled_burst_leaves_no_backlog(scene: Scene) -> None:
-    """The server would need 10 s to grant all these locks."""
+    """The server would need 10 s to grant all these locks. A single new caller could find the one free connection."""
     distance_replicas(scene, ROUND_TRIP_S)
     worker = scene.worker()
     crowd = connected_crowd(worker)
     crowd.expect("result", *(call_free_key(crowd, worker, cancel=1000) for _ in range(450)))
-    call = call_free_key(crowd, worker, wait=0)
+    calls = [call_free_key(crowd, worker, wait=0) for _ in range(16)]
     crowd.finish()
-    expect_outcome("ok", [call])
-    assert not crowd.is_late(call, 0), call
+    expect_outcome("ok", calls)
+    assert not [call for call in calls if crowd.is_late(call, 0)]
+
+
+@pytest.mark.setups("sentinel")
+def test_cancelled_burst_while_a_replica_is_down(scene: Scene) -> None:
+    """Each release then waits for the other replica. On a single connection, these releases would need 22 s."""
+    assert isinstance(scene.setup, Sentinel)
+    distance_replicas(scene, ROUND_TRIP_S / 4)
+    scene.setup.replicas[0].kill()
+    info = scene.server.client.info
+    eventually("the master misses the replica", lambda: info("redislock")["redislock_one_holder"] == "only one replica")
+    worker = scene.worker()
+    crowd = connected_crowd(worker)
+    crowd.expect("result", *(call_free_key(crowd, worker) for _ in range(FEW)))
+    crowd.expect("result", *(call_free_key(crowd, worker, cancel=500) for _ in range(450)))
+    eventually("no key is locked", lambda: not scene.server.call("KEYS", "key:*"), 15)
 
 
 @pytest.mark.setups("sentinel")

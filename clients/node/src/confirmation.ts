@@ -10,6 +10,8 @@ const RETRY_MS = 3000;
 /** Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. */
 export class Confirmation {
   isOn = false;
+  /** Whether the master has only one replica. It then withholds the replies to releases too. */
+  lacksReplica = false;
   private dueAt = 0;
 
   /** Call this only when commands meet on the connection. A single caller gains nothing from the answer. */
@@ -21,6 +23,7 @@ export class Confirmation {
     reply.then(
       (text) => {
         this.isOn = /^redislock_one_holder:(?!off\b)/m.test(String(text));
+        this.lacksReplica = /^redislock_one_holder:only one replica/m.test(String(text));
       },
       (error: unknown) => {
         // Each denial would be one more entry in the server's ACL log.

@@ -15,12 +15,19 @@ final class Confirmation {
 
     private static final Connection.Operation QUESTION = Connection.command(List.of("INFO", "redislock"));
     private static final Pattern ON = Pattern.compile("^redislock_one_holder:(?!off\\b)", Pattern.MULTILINE);
+    private static final String ONE_REPLICA = "redislock_one_holder:only one replica";
 
     private boolean isOn;
+    private boolean lacksReplica;
     private double dueAt;
 
     boolean isOn() {
         return isOn;
+    }
+
+    /** Whether the master has only one replica. It then withholds the replies to releases too. */
+    boolean lacksReplica() {
+        return lacksReplica;
     }
 
     /** Call this only when commands meet on the connection. A single caller gains nothing from the answer. */
@@ -31,9 +38,15 @@ final class Confirmation {
     }
 
     private void onReply(Reply reply) {
-        if (!reply.failed()) isOn = ON.matcher(String.valueOf(reply.value())).find();
-        // Each denial would be one more entry in the server's ACL log.
-        else if (reply.is("NOPERM")) dueAt = Loop.NEVER;
-        else if (!reply.isRefusal()) dueAt = Loop.now() + RETRY_MS;
+        if (!reply.failed()) {
+            String info = String.valueOf(reply.value());
+            isOn = ON.matcher(info).find();
+            lacksReplica = info.contains(ONE_REPLICA);
+        } else if (reply.is("NOPERM")) {
+            // Each denial would be one more entry in the server's ACL log.
+            dueAt = Loop.NEVER;
+        } else if (!reply.isRefusal()) {
+            dueAt = Loop.now() + RETRY_MS;
+        }
     }
 }
