@@ -110,12 +110,13 @@ def test_a_paused_holder_learns_of_its_loss_and_writes_nothing(site: Site, holde
     assert site.server.call("LOCK.FENCE", "k", token) == 1
 
 
-def test_a_grant_that_has_expired_on_its_way_starts_no_work(site: Site, holder: Holder) -> None:
+@pytest.mark.parametrize("command", ["acquire", "extend"])
+def test_a_grant_that_has_expired_on_its_way_starts_no_work(site: Site, holder: Holder, command: str) -> None:
     proxy = site.add_proxy()
-    proxy.slow_after, proxy.delay_s = rb"LOCK\.ACQUIRE", PATIENCE_S
+    proxy.slow_after, proxy.delay_s = rb"LOCK\." + command.upper().encode(), PATIENCE_S
     alice = holder.start(site, proxy.port, Settings(ttl=0.2, wait=20))
     alice.send("lock k")
-    eventually("she asks", lambda: "cmdstat_lock.acquire" in site.server.call("INFO", "commandstats"))
+    eventually("she asks", lambda: f"cmdstat_lock.{command}" in site.server.call("INFO", "commandstats"))
     assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 20_000)
     proxy.is_hurried.set()
     alice.read("taken" if holder.example == "laravel" else "lost")

@@ -102,7 +102,11 @@ final class Locks
                 return null;
             }
             $hold = new Hold($this->connection, $key, $owner, $token);
+            $askedNs = hrtime(true);
             $hold->extend($ttlMs); // The grant can be much older than its reply.
+            if ((hrtime(true) - $askedNs) / 1e6 >= $ttlMs) {
+                throw new LockLost("the lock $key is lost, because a reply took longer than the lease");
+            }
             return $hold;
         } catch (Throwable $error) {
             $this->cancel($key, $owner);
