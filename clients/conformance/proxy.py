@@ -134,7 +134,11 @@ class Proxy:
                 elif link.has_sent(self.slow_after):
                     self.is_hurried.wait(self.delay_s)
                 if not link.is_cut:
-                    sink.sendall(data)
+                    try:
+                        sink.sendall(data)
+                    except OSError:
+                        source.shutdown(socket.SHUT_RDWR)  # The sink has gone, and the source must notice that.
+                        break
         if source is link.client:
             link.is_open = False
         if not link.is_cut:
