@@ -168,12 +168,14 @@ def test_cancelled_burst_while_a_replica_is_down(scene: Scene) -> None:
     """Each release then waits for the other replica. On a single connection, these releases would need 22 s."""
     assert isinstance(scene.setup, Sentinel)
     distance_replicas(scene, ROUND_TRIP_S / 4)
-    scene.setup.replicas[0].kill()
-    info = scene.server.client.info
-    eventually("the master misses the replica", lambda: info("redislock")["redislock_one_holder"] == "only one replica")
     worker = scene.worker()
     crowd = connected_crowd(worker)
     crowd.expect("result", *(call_free_key(crowd, worker) for _ in range(FEW)))
+    scene.setup.replicas[0].kill()
+    info = scene.server.client.info
+    eventually("the master misses the replica", lambda: info("redislock")["redislock_one_holder"] == "only one replica")
+    crowd.pause(3)  # After this time, a backlog makes a package read INFO again.
+    crowd.expect("result", *(call_free_key(crowd, worker) for _ in range(3 * FEW)))
     crowd.expect("result", *(call_free_key(crowd, worker, cancel=500) for _ in range(450)))
     eventually("no key is locked", lambda: not scene.server.call("KEYS", "key:*"), 15)
 

@@ -6,6 +6,8 @@ import { NEVER, now } from './time';
 const VALID_MS = 60_000;
 /** The pause after a question without a reply. */
 const RETRY_MS = 3000;
+/** A backlog needs a fresh answer, because a replica can fail at any time. */
+const VALID_IN_BACKLOG_MS = 3000;
 
 /** Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. */
 export class Confirmation {
@@ -13,17 +15,21 @@ export class Confirmation {
   /** Whether the master has only one replica. It then withholds the replies to releases too. */
   lacksReplica = false;
   private dueAt = 0;
+  private dueInBacklogAt = NEVER;
 
   /** Call this only when commands meet on the connection. A single caller gains nothing from the answer. */
-  askIfDue(connection: Connection): void {
-    if (now() < this.dueAt) return;
+  askIfDue(connection: Connection, isBacklog: boolean): void {
+    const isDue = now() >= this.dueAt || (isBacklog && now() >= this.dueInBacklogAt);
+    if (!isDue) return;
     const reply = connection.sendUncounted(['info', 'redislock']);
     if (!reply) return;
     this.dueAt = now() + VALID_MS;
+    this.dueInBacklogAt = NEVER;
     reply.then(
       (text) => {
         this.isOn = /^redislock_one_holder:(?!off\b)/m.test(String(text));
         this.lacksReplica = /^redislock_one_holder:only one replica/m.test(String(text));
+        if (this.isOn) this.dueInBacklogAt = now() + VALID_IN_BACKLOG_MS;
       },
       (error: unknown) => {
         // Each denial would be one more entry in the server's ACL log.

@@ -12,6 +12,8 @@ final class Confirmation {
     private static final int VALID_MS = 60_000;
     /** The pause after a question without a reply. */
     private static final int RETRY_MS = 3000;
+    /** A backlog needs a fresh answer, because a replica can fail at any time. */
+    private static final int VALID_IN_BACKLOG_MS = 3000;
 
     private static final Connection.Operation QUESTION = Connection.command(List.of("INFO", "redislock"));
     private static final Pattern ON = Pattern.compile("^redislock_one_holder:(?!off\\b)", Pattern.MULTILINE);
@@ -20,6 +22,7 @@ final class Confirmation {
     private boolean isOn;
     private boolean lacksReplica;
     private double dueAt;
+    private double dueInBacklogAt = Loop.NEVER;
 
     boolean isOn() {
         return isOn;
@@ -31,9 +34,11 @@ final class Confirmation {
     }
 
     /** Call this only when commands meet on the connection. A single caller gains nothing from the answer. */
-    void askIfDue(Connection connection) {
-        if (!connection.hasOpened() || Loop.now() < dueAt) return;
+    void askIfDue(Connection connection, boolean isBacklog) {
+        boolean isDue = Loop.now() >= dueAt || (isBacklog && Loop.now() >= dueInBacklogAt);
+        if (!connection.hasOpened() || !isDue) return;
         dueAt = Loop.now() + VALID_MS;
+        dueInBacklogAt = Loop.NEVER;
         connection.sendUncounted(QUESTION, this::onReply);
     }
 
@@ -42,6 +47,7 @@ final class Confirmation {
             String info = String.valueOf(reply.value());
             isOn = ON.matcher(info).find();
             lacksReplica = info.contains(ONE_REPLICA);
+            if (isOn) dueInBacklogAt = Loop.now() + VALID_IN_BACKLOG_MS;
         } else if (reply.is("NOPERM")) {
             // Each denial would be one more entry in the server's ACL log.
             dueAt = Loop.NEVER;
