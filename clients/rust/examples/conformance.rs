@@ -21,7 +21,9 @@ impl log::Log for Stderr {
     }
 
     fn log(&self, record: &log::Record<'_>) {
-        eprintln!("{}", record.args());
+        // Workers share one file, so each line needs a single write.
+        let line = format!("{}\n", record.args());
+        eprint!("{line}");
     }
 
     fn flush(&self) {}
