@@ -61,6 +61,9 @@ class Release:
         def has_stopped() -> bool:
             nonlocal signals
             if (pod.folder / "log").read_text().count("Writing initial AOF, can't exit") == signals:
+                if signals > 0:
+                    # The server logs its refusal first, and then forgets all signals. A reply comes after both.
+                    succeeds(pod, "PING")
                 pod.process.terminate()
                 signals += 1
             return pod.process.poll() is not None
