@@ -5,7 +5,7 @@ import time
 
 import pytest
 from processes import Process
-from scene import BRIEF_S, Scene, acquire, release
+from scene import BRIEF_S, LONG, Scene, acquire, release
 from servers import eventually
 
 SIGNALS = pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
@@ -46,6 +46,22 @@ def test_signal_in_wait(scene: Scene, name: str) -> None:
     waiter.process.send_signal(signal.Signals[name])
     scene.expect_empty_queue()
     waiter.wait()
+
+
+@pytest.mark.setups("distant")
+@pytest.mark.parametrize("ending", ["signal", "close"])
+def test_end_during_the_first_request(scene: Scene, ending: str) -> None:
+    """The reply is still on its way, and a further connection would open too late for the release."""
+    scene.take()
+    waiter = scene.worker(ttl=LONG)
+    time.sleep(3.5)  # After this time, a package no longer trusts an idle connection.
+    waiter.send("go")
+    scene.expect_waiters(1)
+    if ending == "signal":
+        waiter.process.terminate()
+    else:
+        waiter.send("close")
+    scene.expect_empty_queue()
 
 
 def test_end_of_main(scene: Scene) -> None:
