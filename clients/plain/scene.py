@@ -21,13 +21,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from processes import Process
-from servers import ROOT
+from servers import PATIENCE_S, ROOT
 from site_under_test import SHELL_LIMIT_S, Site
 
 HERE = Path(__file__).parent
 SUITES = os.environ.get("SUITES", "trixie").split()
 # A test waits for this time to pass. It is long, so that a busy machine does not reach it by accident.
 SHORT_S = 3
+# phpredis 5 can notice a lost reply only at its read timeout. That must come well before the test gives up.
+LOSS_TIMEOUT_S = PATIENCE_S / 3
 
 
 @dataclass

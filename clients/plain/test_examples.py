@@ -4,7 +4,7 @@ import signal
 import threading
 
 import pytest
-from scene import SHORT_S, Holder, Settings, ask, holders
+from scene import LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, holders
 from servers import PATIENCE_S, eventually
 from site_under_test import Site
 
@@ -81,7 +81,7 @@ def test_a_late_request_gets_no_lock(site: Site, holder: Holder) -> None:
 
 def test_lost_replies(site: Site, holder: Holder) -> None:
     proxy = site.add_proxy()
-    alice = holder.start(site, proxy.port, Settings(db=5))
+    alice = holder.start(site, proxy.port, Settings(timeout=LOSS_TIMEOUT_S, db=5))
     proxy.lose_replies(rb"LOCK\.ACQUIRE", 1)
     assert "got no reply" in ask(alice, "lock k", "error")
     assert site.server.call("INFO", "keyspace") == {}, "she has released the grant"
@@ -142,7 +142,8 @@ def test_workers_count_exactly_through_a_restart(site: Site, holder: Holder) -> 
     proxy = site.add_proxy()
     proxy.lose_replies(rb"MSET", 3)
     proxy.round_trip_s = 0.005  # The workers must not finish before the restart.
-    workers = [holder.start(site, proxy.port, Settings(ttl=SHORT_S, wait=20)) for _ in range(3)]
+    settings = Settings(ttl=SHORT_S, wait=LOSS_TIMEOUT_S / 2, timeout=LOSS_TIMEOUT_S)
+    workers = [holder.start(site, proxy.port, settings) for _ in range(3)]
     for worker in workers:
         worker.send("count 20")
     eventually("they count", lambda: int(server.call("GET", "{k}:count") or 0) >= 10)

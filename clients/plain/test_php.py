@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from processes import Process
-from scene import HERE, SHORT_S, Holder, Settings, ask, blocks, holders, php, program
+from scene import HERE, LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, blocks, holders, php, program
 from servers import PATIENCE_S, Server, eventually, free_port
 from site_under_test import Site
 
@@ -118,6 +118,7 @@ def test_a_client_that_has_failed_is_never_used_again(site: Site, suite: str) ->
     code = f"""
         $redis = new Redis();
         $redis->connect('127.0.0.1', {proxy.port});
+        $redis->setOption(Redis::OPT_READ_TIMEOUT, {LOSS_TIMEOUT_S});
         $locks = new RedisLock\\Locks(fn () => $redis);
         foreach (['first', 'second'] as $key) {{
             try {{ $locks->acquire($key, 1000); }} catch (RedisLock\\LockError $error) {{ echo $error->getMessage(); }}

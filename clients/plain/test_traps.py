@@ -2,12 +2,15 @@
 
 import json
 import re
+import select
+import socket
+import threading
 from typing import Any
 
 import pytest
 import redis
-from scene import SUITES, php, ruby, ruby_clients
-from servers import ROOT, eventually
+from scene import SHORT_S, SUITES, php, ruby, ruby_clients
+from servers import PATIENCE_S, ROOT, eventually
 from site_under_test import Site
 
 PAGE = (ROOT / "docs/CLIENTS.md").read_text()
@@ -85,6 +88,39 @@ def test_phpredis_needs_a_new_object_after_a_timeout(suite: str, port: int) -> N
     assert late is False
     assert reconnected == [True, "k"]
     assert new is False
+
+
+def close_during_the_command(listener: socket.socket) -> None:
+    """The client must send more than the sockets can buffer. It then finds the end as soon as it has written."""
+    connection = listener.accept()[0]
+    with connection:
+        connection.recv(1)
+        connection.shutdown(socket.SHUT_WR)
+        while connection.recv(65536):
+            pass
+
+
+def test_phpredis_5_notices_a_lost_reply_only_at_its_read_timeout(suite: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(PATIENCE_S)
+        threading.Thread(target=close_during_the_command, args=[listener], daemon=True).start()
+        code = f"""
+            $redis = new Redis();
+            $redis->connect('127.0.0.1', {listener.getsockname()[1]});
+            $redis->setOption(Redis::OPT_READ_TIMEOUT, {SHORT_S});
+            $startNs = hrtime(true);
+            try {{
+                $redis->rawCommand('ECHO', str_repeat('x', 40_000_000));
+            }} catch (RedisException) {{
+                echo (hrtime(true) - $startNs) / 1e9;
+            }}"""
+        failed_after_s = float(php(suite, code))
+        has_connected_again = bool(select.select([listener], [], [], 0)[0])
+    if suite == "bookworm":
+        assert has_connected_again
+        assert failed_after_s >= SHORT_S
+    else:
+        assert not has_connected_again
 
 
 def test_predis_needs_execute_command(suite: str, port: int) -> None:
