@@ -323,4 +323,10 @@ def wait_for_link(replica: Server) -> None:
     eventually("the replica follows", lambda: replica.client.info("replication")["master_link_status"] == "up")
 
 
+def replicate(master: Server, replicas: int) -> None:
+    """Waits until the replicas have all that the master has."""
+    master.call("PUBLISH", "harness", "")  # WAIT covers only the writes of its own connection.
+    assert master.call("WAIT", replicas, 25_000) == replicas
+
+
 SETUPS = {setup.name: setup for setup in (Single, Sentinel, Cluster, Distant)}

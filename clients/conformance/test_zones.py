@@ -7,6 +7,7 @@ import pytest
 from processes import Process, within
 from scene import LONG, Scene, acquire, finish, lease_ms, release
 from servers import PATIENCE_S, Server, eventually
+from setups import replicate
 from zones import SentinelZones, Zones
 
 BOTH = pytest.mark.setups("zones", "cluster-zones")
@@ -100,6 +101,7 @@ def test_no_way_back_to_a_cut_zone(scene: Scene) -> None:
         server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
     holder, idle, unused = scene.holder("{k}held"), scene.worker(), scene.worker()
     expect_new_lock(scene, idle)
+    replicate(scene.server, 2)  # A release that the cut swallows would leave the key locked.
     old = setup.cut_off()
     setup.promote_outside()
     scene.provoke_extension("{k}held")
