@@ -127,6 +127,17 @@ def test_the_job_runs_once_through_each_master_of_a_cluster(site: Site, script: 
 
 
 @each_script
+def test_the_job_runs_once_with_a_password(site: Site, script: str) -> None:
+    (export,) = re.findall(r"`(export REDISCLI_AUTH=.*?)`", RECIPES)
+    ((option, path),) = re.findall(r"`(--password-file) (\S+)`", RECIPES)
+    script = f"{export}\n" + script.replace("redis-lock -u", f"redis-lock {option} {path} -u")
+    password_file = site.folder / "password"
+    password_file.write_text("secret\n")
+    site.server.demand_password("secret")
+    Hosts(site, script.replace(path, str(password_file)), site.server.port).assert_one_run()
+
+
+@each_script
 def test_an_error_starts_no_job(site: Site, script: str) -> None:
     status, output = Hosts(site, script, site.use(module=False).port).run_one()
     assert status != 0
