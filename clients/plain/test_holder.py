@@ -102,6 +102,32 @@ def test_the_release_outlasts_a_short_outage(site: Site) -> None:
     assert not site.server.call("EXISTS", "k")
 
 
+def test_the_release_is_repeated_after_loading(site: Site) -> None:
+    refusals = [[b"EVAL", b"return redis.error_reply('LOADING Redis is loading the dataset in memory')", b"0"]] * 3
+
+    def refuse_release(words: list[bytes]) -> list[bytes]:
+        return refusals.pop() if words[0] == b"LOCK.RELEASE" and refusals else words
+
+    load_hold(site.add_proxy(refuse_release).port)("k", lambda guard, check: None)
+    assert not refusals
+    assert not site.server.call("EXISTS", "k")
+
+
+@pytest.mark.parametrize(("ending", "is_held"), [("sys.exit", 0), ("os._exit", 1)])
+def test_a_forked_process_must_skip_the_release(site: Site, ending: str, is_held: int) -> None:
+    work = f"""
+import os, sys
+def work(guard, check):
+    if os.fork() == 0:
+        {ending}(0)
+    os.wait()
+    print(send("EXISTS", "k"), flush=True)
+    os._exit(0)
+hold("k", work)"""
+    code = program(site.server.port).partition("def count_visit")[0] + work
+    assert int(output(sys.executable, "-c", code)) == is_held
+
+
 def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Site) -> None:
     server = site.use("appendonly yes", "appendfsync always")
     proxy = site.add_proxy()

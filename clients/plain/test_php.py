@@ -157,6 +157,47 @@ def test_a_forked_process_gets_its_own_connection(site: Site, suite: str) -> Non
     assert with_locks(site, suite, code) == "[false][true]"
 
 
+def test_a_forked_process_that_leaves_the_work_releases_nothing(site: Site, suite: str) -> None:
+    code = """
+        $work = function ($hold) {
+            foreach ([fn () => null, fn () => throw new LogicException()] as $leave) {
+                if (pcntl_fork() === 0) {
+                    return $leave();
+                }
+                pcntl_wait($status);
+                say($hold->isLive());
+            }
+        };
+        try {
+            $locks->hold('k', $work);
+        } catch (LogicException) {
+        }"""
+    assert with_locks(site, suite, code) == "[true][true]"
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_a_signal_handler_can_extend_during_a_command_of_predis(site: Site, suite: str) -> None:
+    def interrupt_guard(words: list[bytes]) -> list[bytes]:
+        if words[0] == b"LOCK.GUARD":
+            process_id = site.server.call("LOCK.INFO", "k")["held-by"][0]["owner"].split(":")[1]
+            os.kill(int(process_id), signal.SIGALRM)
+        return words
+
+    site.server.call("SET", "data", "seven")
+    code = f"""
+        $locks = new RedisLock\\Locks(fn () => new Predis\\Client(['port' => {site.add_proxy(interrupt_guard).port}]));
+        pcntl_async_signals(true);
+        $locks->hold('k', function ($hold) {{
+            pcntl_signal(SIGALRM, function () use ($hold) {{
+                $hold->extend(30_000);
+                echo 'extended ';
+            }});
+            echo $hold->guard('GET', 'data'), ' ';
+            echo $hold->guard('GET', 'data');
+        }});"""
+    assert php(suite, code) == "extended seven extended seven"
+
+
 def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -> None:
     code = r"""
         $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
@@ -176,6 +217,25 @@ def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -
     expected = "[true,true,false,true] [true,true,false] [true,true] [false,true,false] [true]"
     assert with_locks(site, suite, code) == expected.replace(" ", "")
     assert site.server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 100_000
+
+
+def test_a_forked_process_releases_a_lock_of_the_frameworks(site: Site, suite: str) -> None:
+    code = r"""
+        $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
+        $lock = $factory->createLock('k');
+        $lock->acquire();
+        pcntl_fork() ? pcntl_wait($status) : exit();
+        say($lock->isAcquired());
+
+        $store = new RedisLock\LaravelStore($locks, 900, new Illuminate\Redis\RedisManager(null, 'predis', []));
+        $lock = $store->lock('k', 600);
+        $lock->block(1, function () use ($lock) {
+            if (pcntl_fork() !== 0) {
+                pcntl_wait($status);
+                say($lock->refresh());
+            }
+        });"""
+    assert with_locks(site, suite, code) == "[false][false]"
 
 
 def test_symfony_keeps_no_lock_for_an_expired_key(site: Site, suite: str) -> None:

@@ -17,6 +17,16 @@ def count_extensions(server: Server) -> int:
     return int(server.call("INFO", "commandstats").get("cmdstat_lock.extend", {}).get("calls", 0))
 
 
+def with_locks(holder: Holder, port: int, code: str) -> list[str]:
+    """Runs code that has `locks`, and returns the words that it prints."""
+    library, client = ("redis", "Redis") if holder.client == "redis-rb" else ("redis-client", "RedisClient")
+    prelude = f"""
+        require "{library}"
+        require "{ROOT}/examples/ruby/redis_lock"
+        locks = RedisLock::Locks.new({client}, host: "127.0.0.1", port: {port}, timeout: 600)"""
+    return ruby(holder.suite, prelude + code).split()
+
+
 def wait_for_loss(worker: Process) -> None:
     eventually("the work learns of the loss", lambda: ask(worker, "check", "") == "lost")
 
@@ -76,14 +86,32 @@ def test_an_interrupted_command_leaves_no_lock(site: Site, holder: Holder) -> No
     proxy = site.add_proxy()
     proxy.silent_after = rb"LOCK\.GUARD"
     site.server.call("LOCK.ACQUIRE", "taken", "bob", 600_000)
-    library, client = ("redis", "Redis") if holder.client == "redis-rb" else ("redis-client", "RedisClient")
-    code = f"""
-        require "{library}"
+    code = """
         require "timeout"
-        require "{ROOT}/examples/ruby/redis_lock"
-        locks = RedisLock::Locks.new({client}, host: "127.0.0.1", port: {proxy.port}, timeout: 600)
-        p((Timeout.timeout(0.5) {{ locks.hold("taken", wait: 600) {{}} }} rescue $!.class))
-        p((locks.hold("k") {{ |hold| Timeout.timeout(0.5) {{ hold.guard("GET", "data") }} }} rescue $!.class))"""
-    assert ruby(holder.suite, code).split() == ["Timeout::Error"] * 2
+        p((Timeout.timeout(0.5) { locks.hold("taken", wait: 600) {} } rescue $!.class))
+        p((locks.hold("k") { |hold| Timeout.timeout(0.5) { hold.guard("GET", "data") } } rescue $!.class))"""
+    assert with_locks(holder, proxy.port, code) == ["Timeout::Error"] * 2
     assert site.server.call("KEYS", "*") == ["taken"]
     assert site.server.waiters("taken") == 0
+
+
+def test_a_forked_process_that_exits_releases_nothing(site: Site, holder: Holder) -> None:
+    code = """
+        locks.hold("k") do |hold|
+          Process.wait(fork || exit)
+          puts hold.guard("SET", "data", 7)
+        end"""
+    assert with_locks(holder, site.server.port, code) == ["OK"]
+    assert not site.server.call("EXISTS", "k")
+
+
+def test_threads_of_the_work_get_their_own_replies(site: Site, holder: Holder) -> None:
+    site.server.call("MSET", "a", "a", "b", "b", "c", "c")
+    proxy = site.add_proxy()
+    proxy.round_trip_s = 0.002  # The commands of the threads overlap.
+    code = """
+        locks.hold("k") do |hold|
+          threads = %w[a b c].map { |key| Thread.new { 50.times.count { hold.guard("GET", key) == key } } }
+          puts threads.map(&:value)
+        end"""
+    assert with_locks(holder, proxy.port, code) == ["50"] * 3

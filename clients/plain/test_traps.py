@@ -5,6 +5,8 @@ import re
 import select
 import socket
 import threading
+import time
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -121,6 +123,41 @@ def test_phpredis_5_notices_a_lost_reply_only_at_its_read_timeout(suite: str) ->
         assert failed_after_s >= SHORT_S
     else:
         assert not has_connected_again
+
+
+def stall_inside_the_reply(listener: socket.socket) -> None:
+    """Replies with two values. The first one has 1,000 times `a`, and after a pause 1,000 times `b`."""
+    connection = listener.accept()[0]
+    with connection, suppress(OSError):
+        connection.recv(65536)
+        connection.sendall(b"*2\r\n$2000\r\n" + b"a" * 1000)
+        time.sleep(SHORT_S)
+        connection.sendall(b"b" * 1000 + b"\r\n$2000\r\n" + b"c" * 2000 + b"\r\n")
+        connection.recv(1)
+
+
+@pytest.mark.parametrize("client", ["phpredis", "predis"])
+def test_only_phpredis_5_corrupts_a_reply_that_stalls(suite: str, client: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(PATIENCE_S)
+        port = listener.getsockname()[1]
+        threading.Thread(target=stall_inside_the_reply, args=[listener], daemon=True).start()
+        code = f"""
+            if ('{client}' === 'predis') {{
+                $redis = new Predis\\Client(['port' => {port}, 'read_write_timeout' => 0.5]);
+            }} else {{
+                $redis = new Redis();
+                $redis->connect('127.0.0.1', {port});
+                $redis->setOption(Redis::OPT_READ_TIMEOUT, 0.5);
+            }}
+            try {{
+                $words = ['MGET', 'first', 'second'];
+                [$value] = $redis instanceof Redis ? $redis->rawCommand(...$words) : $redis->executeRaw($words);
+                echo $value === str_repeat('a', 1000) . str_repeat('b', 1000) ? 'right' : 'wrong';
+            }} catch (RedisException | Predis\\Connection\\ConnectionException) {{
+                echo 'throws';
+            }}"""
+        assert php(suite, code) == ("wrong" if (suite, client) == ("bookworm", "phpredis") else "throws")
 
 
 def test_predis_needs_execute_command(suite: str, port: int) -> None:

@@ -68,6 +68,7 @@ final class Locks
         if ($hold === null) {
             throw new LockTaken("the lock $key is taken");
         }
+        $processId = getmypid();
         try {
             $result = $work($hold);
             if (!$hold->isLive()) {
@@ -75,7 +76,10 @@ final class Locks
             }
             return $result;
         } finally {
-            $hold->releaseQuietly();
+            // A forked child can also get here, while its parent still works.
+            if (getmypid() === $processId) {
+                $hold->releaseQuietly();
+            }
         }
     }
 
@@ -196,7 +200,39 @@ final class Connection
     {
     }
 
+    /** Signal handlers run after the command, because a command of theirs could get its reply. */
     public function send(string $command, string $key, string|int|float ...$arguments): mixed
+    {
+        $hadAsyncSignals = function_exists('pcntl_async_signals') && pcntl_async_signals(false);
+        try {
+            return $this->exchange($command, $key, $arguments);
+        } finally {
+            if ($hadAsyncSignals) {
+                pcntl_async_signals(true);
+                pcntl_signal_dispatch();
+            }
+        }
+    }
+
+    /** Sends a command that is harmless to repeat. The second try gets past a connection that has died while idle. */
+    public function sendWithRetry(string $command, string $key, string|int ...$arguments): mixed
+    {
+        try {
+            return $this->send($command, $key, ...$arguments);
+        } catch (LockError) {
+            return $this->send($command, $key, ...$arguments);
+        }
+    }
+
+    /** The clients add their prefix only to commands that they know. */
+    public function prefixed(string $key): string
+    {
+        $this->client();
+        return $this->prefix . $key;
+    }
+
+    /** @param list<string|int|float> $arguments */
+    private function exchange(string $command, string $key, array $arguments): mixed
     {
         $client = $this->client();
         $words = [$command, $this->prefix . $key, ...$arguments];
@@ -220,23 +256,6 @@ final class Connection
         }
         $hint = str_starts_with($error, 'ERR unknown command') ? ' (has the server loaded redis-lock?)' : '';
         throw new LockError("$command on $key has failed: $error$hint");
-    }
-
-    /** Sends a command that is harmless to repeat. The second try gets past a connection that has died while idle. */
-    public function sendWithRetry(string $command, string $key, string|int ...$arguments): mixed
-    {
-        try {
-            return $this->send($command, $key, ...$arguments);
-        } catch (LockError) {
-            return $this->send($command, $key, ...$arguments);
-        }
-    }
-
-    /** The clients add their prefix only to commands that they know. */
-    public function prefixed(string $key): string
-    {
-        $this->client();
-        return $this->prefix . $key;
     }
 
     private function client(): Redis|RedisCluster|ClientInterface

@@ -40,7 +40,8 @@ module RedisLock
     # @raise [Error] also after the block, unless the server confirms that the lock has lasted until then.
     #   `return` and `break` skip that check.
     def hold(key, ttl: 30, wait: 10)
-      owner = "#{Socket.gethostname}:#{Process.pid}:#{SecureRandom.hex(8)}"
+      pid = Process.pid
+      owner = "#{Socket.gethostname}:#{pid}:#{SecureRandom.hex(8)}"
       token = acquire(key, owner, ttl, wait)
       hold = Hold.new(connection(key, @timeout), owner, token, ttl)
       hold.start(connection(key, [@timeout, ttl / 3.0].min))
@@ -48,7 +49,7 @@ module RedisLock
       hold.confirm
       result
     ensure
-      hold&.finish
+      hold&.finish if Process.pid == pid # A forked child can also get here, while its parent still works.
     end
 
     # The default would show the password.
@@ -89,7 +90,7 @@ module RedisLock
     end
   end
 
-  # One grant of a lock. The work uses `token`, `guard`, `lost?` and `check!`, from one thread.
+  # One grant of a lock. The work uses `token`, `guard`, `lost?` and `check!`.
   class Hold
     # The server's clock can run a little faster than ours.
     TRUSTED_PART_OF_LEASE = 0.99
@@ -209,12 +210,16 @@ module RedisLock
       @client = client
       @key = key
       @used_at = RedisLock.now
+      @mutex = Mutex.new
     end
 
+    # Threads take turns, because redis-client would mix up their replies.
     def call(command, *arguments)
-      close if RedisLock.now - @used_at > MAX_IDLE
-      @used_at = RedisLock.now
-      @client.call(command, @key, *arguments)
+      @mutex.synchronize do
+        close if RedisLock.now - @used_at > MAX_IDLE
+        @used_at = RedisLock.now
+        @client.call(command, @key, *arguments)
+      end
     rescue StandardError => e
       raise translate(command, e)
     end
