@@ -15,6 +15,19 @@ SLOT = 7629  # of the key `k`, and of all keys that begin with `{k}`
 CONNECT_TIMEOUT_MS = 15_000  # what a user allows whose connections open slowly
 
 
+class Wire:
+    """Runs wire.py, which stays prompt however busy the harness is."""
+
+    def __init__(self, target: int, round_trip_s: float) -> None:
+        program = Path(__file__).with_name("wire.py")
+        self.process = Process([sys.executable, str(program), str(target), str(round_trip_s)])
+        self.port = int(self.process.read())
+
+    def forget_idle(self, idle_s: float, spared: bytes) -> None:
+        self.process.send(f"{idle_s} {spared.decode()}")
+        self.process.read("ok")
+
+
 class Single:
     """One server. In each setup, `server` is the master of the key `k`, and workers connect to `ports`."""
 
@@ -85,12 +98,11 @@ class Single:
         self.cleanup.callback(proxy.kill)
         return proxy
 
-    def wire(self, round_trip_s: float) -> int:
-        """Returns a port that leads to the master of `k` with this delay, however busy the harness is."""
-        program = Path(__file__).with_name("wire.py")
-        process = Process([sys.executable, str(program), str(self.server.port), str(round_trip_s)])
-        self.cleanup.callback(process.kill)
-        return int(process.read())
+    def wire(self, round_trip_s: float) -> Wire:
+        """Returns a proxy that leads to the master of `k` with this delay."""
+        wire = Wire(self.server.port, round_trip_s)
+        self.cleanup.callback(wire.process.kill)
+        return wire
 
     def reroute(self) -> Proxy:
         """Puts a proxy between new workers and the master of `k`."""
@@ -162,7 +174,7 @@ class Sentinel(Single):
             wait_for_link(replica)
 
     def distance_replicas(self, round_trip_s: float) -> None:
-        self.reroute_replicas(self.wire(round_trip_s))
+        self.reroute_replicas(self.wire(round_trip_s).port)
 
     def reroute_replicas(self, port: int) -> None:
         """Lets the replicas follow through a proxy. A sentinel would undo that, but only after its long period."""

@@ -46,7 +46,7 @@ def distance_replicas(scene: Scene, round_trip_s: float) -> None:
 
 
 def distance_master(scene: Scene, round_trip_s: float) -> None:
-    scene.setup.announce(scene.setup.wire(round_trip_s))
+    scene.setup.announce(scene.setup.wire(round_trip_s).port)
 
 
 def connected_crowd(*workers: Process) -> Crowd:
@@ -104,7 +104,8 @@ def test_opening_after_a_rest(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 def test_short_waits_after_a_proxy_has_forgotten_all_connections(scene: Scene) -> None:
-    proxy = scene.setup.reroute()
+    proxy = scene.setup.wire(0)  # A short wait has one second for its new connection, and dozens open at once.
+    scene.setup.announce(proxy.port)
     worker = scene.worker()
     crowd = connected_crowd(worker)
     crowd.expect("result", *(call_free_key(crowd, worker) for _ in range(FEW)))
