@@ -5,6 +5,13 @@ s/\bLine\.command(/Connection.command(/
 s/\b\(Answer\|FencedLock\)\.fieldsOf(/Reply.fieldsOf(/
 s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
 
+# These private modules of Python are in folders.
+s/\bredislock\._background\b/redislock._system._background/
+s/\bredislock\.\(_blockers\|_client\|_connection\|_master\|_pace\)\b/redislock._net.\1/
+s/\bredislock\.\(_lease\|_request\|_steps\|_wait\)\b/redislock._lock.\1/
+s/\bredislock\._exit\.MASTER_TIME\b/redislock._lock._exit_hooks.MASTER_TIME/
+s/^from redislock import _loop_turns, _pace$/from redislock._net import _loop_turns, _pace/
+
 # Only tests that are left out need these names.
 /^from redislock\._native import start_thread$/d
 s/^\(   \|    dead_network\) thousand_waiters$/\1/

@@ -15,7 +15,7 @@ import redis
 from redis.connection import DefaultParser
 
 from redislock import Hold, LockLost, Locks
-from redislock._background import Wakeup
+from redislock._system._background import Wakeup
 
 parse_error: Callable[[str], Exception] = DefaultParser.parse_error
 events: list[str] = []

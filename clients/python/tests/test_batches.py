@@ -14,8 +14,8 @@ from servers import PATIENCE_S, eventually
 from setups import HOST, Single
 
 import redislock
-from redislock import _loop_turns, _pace
-from redislock._connection import Call
+from redislock._net import _loop_turns, _pace
+from redislock._net._connection import Call
 
 CALLERS = 200
 ROUND_TRIP_S = _pace.BATCH_TIME  # The calls queue up, even on a busy machine.
@@ -286,8 +286,8 @@ def test_a_loop_ends_cleanly_while_a_batch_has_no_reply(setup: Single, run: Run)
     proxy.silent_after = rb"(?s)(RELEASE.*){12}"  # By then, the releases travel in batches.
     program = run(f"""
         import logging, redis.asyncio
-        redislock._pace.BATCH_TIME = 60
-        redislock._client.REPLY_TIMEOUT = {LONG}
+        redislock._net._pace.BATCH_TIME = 60
+        redislock._net._client.REPLY_TIMEOUT = {LONG}
         client = redis.asyncio.Redis(host="{HOST}", port={proxy.port}, socket_timeout={LONG})
         locks = redislock.AsyncLocks(client, ttl={LONG})
         logging.getLogger("redislock").disabled = True

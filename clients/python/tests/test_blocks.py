@@ -14,16 +14,16 @@ from test_clients import LIBRARIES, kind
 from test_exit import GEVENT
 
 from redislock import AsyncLocks, LockError, Locks
-from redislock._blockers import MOST_BLOCKERS
+from redislock._net._blockers import MOST_BLOCKERS
 
-ENDLESS_BLOCKS = f"redislock._wait.Wait._block_ms = lambda _: {LONG * 1000}"
+ENDLESS_BLOCKS = f"redislock._lock._wait.Wait._block_ms = lambda _: {LONG * 1000}"
 
 
 @pytest.fixture(autouse=True)
 def endless_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, a test could miss a block of half a second, or let a blocker become idle."""
-    monkeypatch.setattr("redislock._connection.IDLE_AFTER", LONG)
-    monkeypatch.setattr("redislock._wait.Wait._block_ms", lambda _: LONG * 1000)
+    monkeypatch.setattr("redislock._net._connection.IDLE_AFTER", LONG)
+    monkeypatch.setattr("redislock._lock._wait.Wait._block_ms", lambda _: LONG * 1000)
 
 
 def blocked(server: Server) -> list[str]:

@@ -127,7 +127,7 @@ async def test_guard_avoids_a_forgotten_connection(library: Any, setup: Single, 
     locks = AsyncLocks(library.Redis(host=HOST, port=proxy.port), ttl=LONG)
     async with locks.lock("k") as hold:
         proxy.cut(b"ACQUIRE")
-        monkeypatch.setattr("redislock._connection.IDLE_AFTER", 1)
+        monkeypatch.setattr("redislock._net._connection.IDLE_AFTER", 1)
         await asyncio.sleep(1)
         assert await hold.guard("INCR", "count") == 1
     await locks.close()
@@ -227,7 +227,7 @@ async def test_waiting_threads_share_their_looks_at_silent_connections(
     locks = AsyncLocks(redis.Redis(HOST, server.port), ttl=LONG, wait=4)
     await (await locks.acquire("k")).release()
     looks: list[float] = []
-    monkeypatch.setattr("redislock._master.Master._read_late_replies", lambda _: looks.append(time.monotonic()))
+    monkeypatch.setattr("redislock._net._master.Master._read_late_replies", lambda _: looks.append(time.monotonic()))
     server.freeze()
     await asyncio.gather(*(locks.acquire(f"order:{number}") for number in range(16)), return_exceptions=True)
     assert len(looks) < 20 + 60 * (looks[-1] - looks[0])

@@ -10,7 +10,8 @@ from conftest import LONG
 from servers import PATIENCE_S, Server
 from setups import HOST, Single
 
-from redislock import AsyncLocks, LockLost, Locks, LockTaken, _wait
+from redislock import AsyncLocks, LockLost, Locks, LockTaken
+from redislock._lock import _wait
 
 TIMEOUT_S = 1.0
 BEYOND_A_TRY_S = 3.5

@@ -93,7 +93,7 @@ def test_shares_a_key_with_the_original(server: Server) -> None:
 
 
 def test_no_timeout_is_extended_or_fails(server: Server, monkeypatch: pytest.MonkeyPatch, caplog: Any) -> None:
-    monkeypatch.setattr("redislock._lease.Lease._valid_until", lambda _, asked: asked + 3)
+    monkeypatch.setattr("redislock._lock._lease.Lease._valid_until", lambda _, asked: asked + 3)
     lock = redislock.Lock(server.client, "k")
     lock.acquire()
     server.call("ACL", "SETUSER", "default", "-lock.extend")

@@ -55,7 +55,7 @@ def test_a_release_that_waits_for_a_replica_holds_up_no_other(run: Run, server: 
 def test_an_acl_without_transactions_causes_no_warning(run: Run, server: Server) -> None:
     server.call("ACL", "SETUSER", "default", "-multi", "-exec")
     process = run("""
-        sys.stderr, redislock._exit.MASTER_TIME = sys.stdout, 30
+        sys.stderr, redislock._lock._exit_hooks.MASTER_TIME = sys.stdout, 30
         locks.acquire("k")
         threading.Thread(target=locks.acquire, args=["k"], daemon=True).start()
         input()
@@ -122,10 +122,10 @@ def test_no_thread_gets_a_lock_while_the_process_ends(run: Run, server: Server, 
 def test_a_thread_whose_grant_comes_during_the_exit_sleeps(run: Run, server: Server) -> None:
     """Threads that spin would use up the time of the last commands."""
     process = run("""
-        def begin(self, *arguments, begin=redislock._lease.Lease.begin):
+        def begin(self, *arguments, begin=redislock._lock._lease.Lease.begin):
             self._runtime.halt(1)
             return begin(self, *arguments)
-        redislock._lease.Lease.begin = begin
+        redislock._lock._lease.Lease.begin = begin
         before = time.thread_time()
         try:
             locks.acquire("k")

@@ -36,7 +36,7 @@ async def test_a_crowd_does_not_poll(shared: bool, monkeypatch: pytest.MonkeyPat
             return hold.token
 
     for name in "KEEP", "LISTENING_PAUSE", "LOG_AFTER":
-        monkeypatch.setattr(f"redislock._wait.{name}", LONG)
+        monkeypatch.setattr(f"redislock._lock._wait.{name}", LONG)
     locks = AsyncMemoryLocks(ttl=LONG)
     router = locks._runtime().router
     monkeypatch.setattr(router, "try_send", send := Mock(wraps=router.try_send))

@@ -10,15 +10,15 @@ from typing import Any, Literal
 
 import redis.lock
 
-from . import _exit, _steps
-from ._caller import BaseLocks
-from ._client import REPLY_TIMEOUT, errors_of, library_of
-from ._clock import LONG_AGO, now
-from ._connection import PatientCall
 from ._errors import NO_MODULE, LockError, code, describe, is_temporary, lacks_module
-from ._lease import GONE, POLL
+from ._lock import _exit_hooks, _steps
+from ._lock._caller import BaseLocks
+from ._lock._lease import GONE, POLL
+from ._lock._request import Request
+from ._net._client import REPLY_TIMEOUT, errors_of, library_of
+from ._net._connection import PatientCall
 from ._options import Settings, milliseconds
-from ._request import Request
+from ._system._clock import LONG_AGO, now
 from ._threads import run
 
 # Callers can choose equal tokens, and equal owners would share a hold. So an owner is the token with a random suffix.
@@ -69,14 +69,14 @@ class _Extender(BaseLocks):
                 # Another Lock object can release the lock with its token.
                 level = logging.WARNING if request.lease.loss == GONE else logging.ERROR
                 logging.getLogger("redislock").log(level, "%s", _steps.lost(request))
-                _exit.unwatch(request)
+                _exit_hooks.unwatch(request)
                 request.finish()
 
         request.watchers.add(watch)
         if not request.lease.begin(token, asked):
             return None
         request.runtime.add(request)
-        _exit.watch(request)
+        _exit_hooks.watch(request)
         return request
 
 
@@ -172,7 +172,7 @@ class _Commands:
             was_held = self._release_token(expected_token, own)
         finally:
             if request and own:
-                _exit.unwatch(request)
+                _exit_hooks.unwatch(request)
             if stopped and was_held:
                 stopped.finish()
             elif stopped:

@@ -5,16 +5,16 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from ._attempt import StillOpening
-from ._background import THREADS, Timer
+from .._errors import code, is_verdict, outdates_connections, suggests_failover
+from .._native import expects_alarm, runs_handlers
+from .._system._attempt import StillOpening
+from .._system._background import THREADS, Timer
+from .._system._clock import LONG_AGO, now
 from ._blockers import BlockedCall, Blockers
 from ._client import REPLY_TIMEOUT, Address, Connector
-from ._clock import LONG_AGO, now
 from ._connection import GLANCE, Call, Purpose
-from ._errors import code, is_verdict, outdates_connections, suggests_failover
 from ._loop_turns import NoConnection
 from ._master import Master
-from ._native import expects_alarm, runs_handlers
 from ._sentinels import Sentinels
 from ._topology import Cluster, Topology
 

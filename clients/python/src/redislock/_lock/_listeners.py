@@ -4,12 +4,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
-from ._client import Address
-from ._native import NoThread, start_thread
+from .._native import NoThread, start_thread
+from .._net._client import Address
+from .._net._router import Router
+from .._net._subscription import Subscription
+from .._net._topology import Cluster
 from ._owner import Listener, Owner, unique_name
-from ._router import Router
-from ._subscription import Subscription
-from ._topology import Cluster
 
 # A channel with this ending also gets the name of an owner whose waiter has become first, with the same ending.
 NEXT = b"+next"

@@ -10,13 +10,13 @@ from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from . import _exit, _steps
-from ._client import Client, Connector
-from ._errors import LockError, NestedLock
-from ._options import Key, Options, Settings
+from .._errors import LockError, NestedLock
+from .._net._client import Client, Connector
+from .._net._router import Router
+from .._options import Key, Options, Settings
+from . import _exit_hooks, _steps
 from ._owner import Owner, unique_name
 from ._request import Request
-from ._router import Router
 from ._runtime import Runtime
 
 if TYPE_CHECKING:
@@ -38,10 +38,10 @@ class BaseLocks:
         self._encode = client.get_encoder().encode
         self._runtimes: dict[int, Runtime[Request]] = {}  # by process ID, because a fork copies this object
         self._closed = False
-        _exit.hook()
+        _exit_hooks.hook()
 
     def _new_runtime(self) -> Runtime[Request]:
-        return _exit.register(Runtime(Router(self._connector)))
+        return _exit_hooks.register(Runtime(Router(self._connector)))
 
     def _runtime(self) -> Runtime[Request]:
         """Each process makes its own runtime at its first lock. By then, any patching of threads by gevent is done."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Protocol
 
-from ._client import Address
+from .._net._client import Address
 
 # A message names only the owner, so all its requests ask the server again. The limit keeps that cost linear.
 MAX_LISTENERS = 32

@@ -4,9 +4,9 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any, Literal
 
-from ._attempt import Attempt
+from .._system._attempt import Attempt
+from .._system._clock import LONG_AGO, LONGEST_SLEEP, now
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address
-from ._clock import LONG_AGO, LONGEST_SLEEP, now
 
 IDLE_AFTER = 3.0  # A proxy may have forgotten a connection after this many seconds of silence.
 TROUBLE_PAUSE = 0.25  # between two searches for a master, and two replacements of a connection

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from ._background import ThreadPool
+from .._system._background import ThreadPool
 from ._connection import Call, Purpose
 from ._router import Router
 

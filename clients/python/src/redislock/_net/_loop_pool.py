@@ -7,10 +7,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from .._errors import is_timeout, keeps_connection
+from .._system._clock import LONG_AGO, now
 from ._client import HAS_ASYNCIO_TIMEOUT, REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, Reading, time_limit
-from ._clock import LONG_AGO, now
 from ._connection import GLANCE, MOST_ASIDE, TROUBLE_PAUSE, Call, Connection, Health, nap
-from ._errors import is_timeout, keeps_connection
 from ._loop_turns import TURN, TURNS, Alarm, NoConnection, Turns, Waiter
 
 LOOP_CONNECTIONS = 2 * TURNS

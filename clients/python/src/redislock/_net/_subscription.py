@@ -3,11 +3,11 @@
 import time
 from typing import Any, Protocol
 
-from ._background import IDLE_TIME
+from .._errors import code, is_temporary, is_timeout, suggests_failover
+from .._system._background import IDLE_TIME
+from .._system._clock import now
 from ._client import Address
-from ._clock import now
 from ._connection import GLANCE, TROUBLE_PAUSE, Connection
-from ._errors import code, is_temporary, is_timeout, suggests_failover
 from ._router import Router
 
 REFUSED_PAUSE = 10.0  # before the next connection, after an error that will not pass by itself

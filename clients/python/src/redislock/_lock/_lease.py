@@ -8,12 +8,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
-from ._client import Address
-from ._clock import now
-from ._connection import Call
-from ._errors import code, describe
-from ._native import NoThread
-from ._options import Settings, milliseconds
+from .._errors import code, describe
+from .._native import NoThread
+from .._net._client import Address
+from .._net._connection import Call
+from .._options import Settings, milliseconds
+from .._system._clock import now
 from ._runtime import Member, Runtime
 
 if TYPE_CHECKING:

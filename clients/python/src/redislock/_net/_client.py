@@ -16,9 +16,9 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Any, NamedTuple, Protocol
 
-from ._clock import LONG_AGO, now
-from ._errors import code
-from ._native import start_thread
+from .._errors import code
+from .._native import start_thread
+from .._system._clock import LONG_AGO, now
 
 # Before this version, asyncio.timeout is missing or fails in a cancelled task, and redis-py installs async_timeout.
 HAS_ASYNCIO_TIMEOUT = sys.version_info >= (3, 11, 3)

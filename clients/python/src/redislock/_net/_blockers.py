@@ -7,13 +7,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._background import Timer
+from .._errors import keeps_connection
+from .._native import NoThread, start_thread
+from .._system._background import Timer
+from .._system._clock import now
 from ._client import Connector, time_limit
-from ._clock import now
 from ._connection import GLANCE, IDLE_AFTER, Call, Connection
-from ._errors import keeps_connection
 from ._master import Master
-from ._native import NoThread, start_thread
 
 MOST_BLOCKERS = 8  # for all masters and loops together
 REFUSED_PAUSE = 10.0  # before a master that has refused a connection is asked for another one

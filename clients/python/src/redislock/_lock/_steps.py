@@ -15,15 +15,15 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from typing import Any, Literal, TypeVar
 
-from . import _exit
-from ._blockers import BlockedCall
-from ._clock import LONG_AGO, now
-from ._connection import Call, Purpose, nap
-from ._errand import Errand
-from ._errors import LockLost, code
+from .._errors import LockLost, code
+from .._native import in_own_thread
+from .._net._blockers import BlockedCall
+from .._net._connection import Call, Purpose, nap
+from .._net._errand import Errand
+from .._options import Word
+from .._system._clock import LONG_AGO, now
+from . import _exit_hooks
 from ._lease import GONE
-from ._native import in_own_thread
-from ._options import Word
 from ._request import Request
 from ._runtime import Runtime
 
@@ -103,7 +103,7 @@ def release(request: Request, error: BaseException | None = None) -> Steps[None]
         while request in request.runtime.requests and now() < end:
             yield end - now()
     finally:
-        _exit.unwatch(request)
+        _exit_hooks.unwatch(request)
     if request.is_granted and request.lease.loss and _loss_replaces(error):
         raise lost(request) from error
 
@@ -152,7 +152,7 @@ def finish_release(request: Request) -> None:
         request.stop()
         if request in request.runtime.requests:
             request.release_later(maybe_sent=True)
-        _exit.unwatch(request)
+        _exit_hooks.unwatch(request)
 
 
 def expire_if(request: Request, is_abandoned: Callable[[], bool]) -> None:
@@ -168,7 +168,7 @@ def expire_if(request: Request, is_abandoned: Callable[[], bool]) -> None:
         if request.stop():
             request.lease.lose("its block was abandoned, so its lease expires")
             logging.getLogger("redislock").warning("%s", lost(request))
-            _exit.unwatch(request)
+            _exit_hooks.unwatch(request)
             request.finish()
 
     request.lease.before_extension = check_block
@@ -179,7 +179,7 @@ def forget_after_loss(request: Request) -> None:
 
     def forget() -> None:
         if request.lease.stopped_at is None:
-            _exit.unwatch(request)
+            _exit_hooks.unwatch(request)
             request.runtime.remove(request)
 
     request.lease.on_expiry = forget
@@ -228,5 +228,5 @@ def close(runtime: Runtime[Request]) -> Generator[float, None, None]:
     finally:
         for request in runtime.requests.copy():
             request.log_failed_release(f"the server has not answered, and {CLOSED}")
-            _exit.unwatch(request)
+            _exit_hooks.unwatch(request)
         runtime.close()

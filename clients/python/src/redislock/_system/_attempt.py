@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from .._native import NoThread, start_thread
 from ._clock import now
-from ._native import NoThread, start_thread
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
+from .._native import NoThread, start_thread
 from ._clock import LONGEST_SLEEP, now
-from ._native import NoThread, start_thread
 
 THREADS = 8  # of one pool
 IDLE_TIME = 3.0  # after which a thread ends

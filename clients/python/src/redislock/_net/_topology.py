@@ -7,12 +7,12 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any
 
-from ._attempt import Attempt, StillOpening
-from ._background import Wakeup
+from .._errors import is_timeout
+from .._system._attempt import Attempt, StillOpening
+from .._system._background import Wakeup
+from .._system._clock import LONG_AGO, now
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector
-from ._clock import LONG_AGO, now
 from ._connection import TROUBLE_PAUSE
-from ._errors import is_timeout
 
 SLOTS = 16384
 LONGEST_TAG = 200  # A longer hash tag is replaced, so that the name of a channel stays short.

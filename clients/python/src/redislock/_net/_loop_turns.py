@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from ._clock import now
+from .._system._clock import now
 from ._connection import SHORTEST_GLANCE, Call, nap
 from ._pace import Pace
 

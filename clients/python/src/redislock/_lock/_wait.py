@@ -3,15 +3,15 @@
 import logging
 import math
 
-from . import _exit
-from ._blockers import BlockedCall, Blocker, Loop
-from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT
-from ._clock import now
-from ._connection import Call, PatientCall
-from ._errors import LockError, LockTaken, code, describe, explain, is_temporary
+from .._errors import LockError, LockTaken, code, describe, explain, is_temporary
+from .._native import NoThread
+from .._net._blockers import BlockedCall, Blocker, Loop
+from .._net._client import REPLY_TIMEOUT, SHORT_TIMEOUT
+from .._net._connection import Call, PatientCall
+from .._options import milliseconds
+from .._system._clock import now
+from . import _exit_hooks
 from ._lease import LONGEST_PAUSE, POLL
-from ._native import NoThread
-from ._options import milliseconds
 from ._request import Request
 from ._steps import CLOSED, Steps, check, forget_after_loss, send
 
@@ -68,7 +68,7 @@ class Wait:
         request = self._request
         runtime = self._runtime
         runtime.add(request)
-        _exit.watch(request)
+        _exit_hooks.watch(request)
         forget_after_loss(request)
         yield from self._await_turn()
         yield from self._await_sentinels()
@@ -90,7 +90,7 @@ class Wait:
                 yield from self._pause(min(now() + pause, self._until))
             while request.halted:
                 if request.is_granted and not request.lease.loss:  # Each `lose` ends the next sleep.
-                    request.lease.lose(_exit.ENDS)  # The exit may have released it.
+                    request.lease.lose(_exit_hooks.ENDS)  # The exit may have released it.
                 yield POLL
         request.leave_line()
         if runtime.closing:

@@ -6,16 +6,16 @@ import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from ._client import Address
-from ._clock import now
-from ._connection import Call
-from ._errand import Errand
-from ._errors import code, describe, is_temporary, is_timeout, refuses_notify
+from .._errors import code, describe, is_temporary, is_timeout, refuses_notify
+from .._native import NoThread
+from .._net._client import Address
+from .._net._connection import Call
+from .._net._errand import Errand
+from .._net._pace import SHORTEST_LEASE
+from .._options import Settings, milliseconds
+from .._system._clock import now
 from ._lease import GONE, LONGEST_PAUSE, POLL, Lease
-from ._native import NoThread
-from ._options import Settings, milliseconds
 from ._owner import Owner
-from ._pace import SHORTEST_LEASE
 from ._runtime import Line, Runtime
 
 CANCEL = 10.0  # how long the server refuses late requests of an owner that has given up

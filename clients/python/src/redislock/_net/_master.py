@@ -10,14 +10,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._attempt import Attempt, StillOpening
-from ._background import THREADS, Wakeup
+from .._errors import is_timeout, keeps_connection
+from .._native import unpatched
+from .._system._attempt import Attempt, StillOpening
+from .._system._background import THREADS, Wakeup
+from .._system._clock import now
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, last_arrival
-from ._clock import now
 from ._connection import MOST_ASIDE, TROUBLE_PAUSE, Call, Connection, Health, Purpose
-from ._errors import is_timeout, keeps_connection
 from ._loop_pool import LoopPool
-from ._native import unpatched
 from ._pace import Pace
 
 JUST_USED = 0.005  # A connection that has just worked needs no check, which would cost three system calls.

@@ -7,16 +7,16 @@ from contextlib import suppress
 from functools import partial
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
-from ._background import IDLE_TIME, ThreadPool, Threads
-from ._client import Address
-from ._clock import now
-from ._connection import Purpose
+from .._native import NoThread
+from .._net._client import Address
+from .._net._connection import Purpose
+from .._net._router import Router
+from .._net._sentinels import Sentinels
+from .._net._topology import MAX_REPLY_AGE
+from .._system._background import IDLE_TIME, ThreadPool, Threads
+from .._system._clock import now
 from ._listeners import Listeners
-from ._native import NoThread
 from ._owner import Listener
-from ._router import Router
-from ._sentinels import Sentinels
-from ._topology import MAX_REPLY_AGE
 
 
 class Member(Listener, Protocol):

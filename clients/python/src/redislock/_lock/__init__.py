@@ -1,0 +1,1 @@
+"""The life of a lock, for threads and asyncio alike."""

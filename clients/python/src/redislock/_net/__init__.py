@@ -1,0 +1,1 @@
+"""Carries commands to the master of a key, and brings back replies and messages."""

@@ -1,0 +1,1 @@
+"""The clock and the threads. Nothing here knows of servers or locks."""
