@@ -5,7 +5,8 @@ s/\bLine\.command(/Connection.command(/
 s/\b\(Answer\|FencedLock\)\.fieldsOf(/Reply.fieldsOf(/
 s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
 
-# These private modules of Python are in folders.
+# These private names of Python are in other modules.
+s/^from redislock\._connection import Call$/from redislock._net._call import Call/
 s/\bredislock\._background\b/redislock._system._background/
 s/\bredislock\.\(_blockers\|_client\|_connection\|_master\|_pace\)\b/redislock._net.\1/
 s/\bredislock\.\(_lease\|_request\|_steps\|_wait\)\b/redislock._lock.\1/

@@ -15,7 +15,7 @@ from setups import HOST, Single
 
 import redislock
 from redislock._net import _loop_turns, _pace
-from redislock._net._connection import Call
+from redislock._net._call import Call
 
 CALLERS = 200
 ROUND_TRIP_S = _pace.BATCH_TIME  # The calls queue up, even on a busy machine.

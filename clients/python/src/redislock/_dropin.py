@@ -15,8 +15,8 @@ from ._lock import _exit_hooks, _steps
 from ._lock._caller import BaseLocks
 from ._lock._lease import GONE, POLL
 from ._lock._request import Request
+from ._net._call import PatientCall
 from ._net._client import REPLY_TIMEOUT, errors_of, library_of
-from ._net._connection import PatientCall
 from ._options import Settings, milliseconds
 from ._system._clock import LONG_AGO, now
 from ._threads import run

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from .._errors import code, describe
 from .._native import NoThread
+from .._net._call import Call
 from .._net._client import Address
-from .._net._connection import Call
 from .._options import Settings, milliseconds
 from .._system._clock import now
 from ._runtime import Member, Runtime

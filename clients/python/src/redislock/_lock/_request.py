@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from .._errors import code, describe, is_temporary, is_timeout, refuses_notify
 from .._native import NoThread
+from .._net._call import Call
 from .._net._client import Address
-from .._net._connection import Call
 from .._net._errand import Errand
 from .._net._pace import SHORTEST_LEASE
 from .._options import Settings, milliseconds

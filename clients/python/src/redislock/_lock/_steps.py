@@ -18,7 +18,8 @@ from typing import Any, Literal, TypeVar
 from .._errors import LockLost, code
 from .._native import in_own_thread
 from .._net._blockers import BlockedCall
-from .._net._connection import Call, Purpose, nap
+from .._net._call import Call, nap
+from .._net._connection import Purpose
 from .._net._errand import Errand
 from .._options import Word
 from .._system._clock import LONG_AGO, now

@@ -6,8 +6,8 @@ import math
 from .._errors import LockError, LockTaken, code, describe, explain, is_temporary
 from .._native import NoThread
 from .._net._blockers import BlockedCall, Blocker, Loop
+from .._net._call import Call, PatientCall
 from .._net._client import REPLY_TIMEOUT, SHORT_TIMEOUT
-from .._net._connection import Call, PatientCall
 from .._options import milliseconds
 from .._system._clock import now
 from . import _exit_hooks

@@ -11,8 +11,9 @@ from .._errors import keeps_connection
 from .._native import NoThread, start_thread
 from .._system._background import Timer
 from .._system._clock import now
+from ._call import GLANCE, Call
 from ._client import Connector, time_limit
-from ._connection import GLANCE, IDLE_AFTER, Call, Connection
+from ._connection import IDLE_AFTER, Connection
 from ._master import Master
 
 MOST_BLOCKERS = 8  # for all masters and loops together

@@ -3,7 +3,8 @@
 from collections.abc import Callable
 
 from .._system._background import ThreadPool
-from ._connection import Call, Purpose
+from ._call import Call
+from ._connection import Purpose
 from ._router import Router
 
 

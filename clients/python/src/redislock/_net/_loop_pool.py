@@ -9,8 +9,10 @@ from typing import Any
 
 from .._errors import is_timeout, keeps_connection
 from .._system._clock import LONG_AGO, now
+from ._call import GLANCE, Call, nap
 from ._client import HAS_ASYNCIO_TIMEOUT, REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, Reading, time_limit
-from ._connection import GLANCE, MOST_ASIDE, TROUBLE_PAUSE, Call, Connection, Health, nap
+from ._connection import MOST_ASIDE, Connection
+from ._health import TROUBLE_PAUSE, Health
 from ._loop_turns import TURN, TURNS, Alarm, NoConnection, Turns, Waiter
 
 LOOP_CONNECTIONS = 2 * TURNS

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._system._clock import now
-from ._connection import SHORTEST_GLANCE, Call, nap
+from ._call import SHORTEST_GLANCE, Call, nap
 from ._pace import Pace
 
 TURNS = 8  # at a time

@@ -15,8 +15,10 @@ from .._native import unpatched
 from .._system._attempt import Attempt, StillOpening
 from .._system._background import THREADS, Wakeup
 from .._system._clock import now
+from ._call import Call
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, last_arrival
-from ._connection import MOST_ASIDE, TROUBLE_PAUSE, Call, Connection, Health, Purpose
+from ._connection import MOST_ASIDE, Connection, Purpose
+from ._health import TROUBLE_PAUSE, Health
 from ._loop_pool import LoopPool
 from ._pace import Pace
 

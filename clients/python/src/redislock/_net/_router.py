@@ -11,8 +11,9 @@ from .._system._attempt import StillOpening
 from .._system._background import THREADS, Timer
 from .._system._clock import LONG_AGO, now
 from ._blockers import BlockedCall, Blockers
+from ._call import GLANCE, Call
 from ._client import REPLY_TIMEOUT, Address, Connector
-from ._connection import GLANCE, Call, Purpose
+from ._connection import Purpose
 from ._loop_turns import NoConnection
 from ._master import Master
 from ._sentinels import Sentinels

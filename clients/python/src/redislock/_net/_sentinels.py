@@ -12,7 +12,7 @@ from .._errors import is_timeout
 from .._system._attempt import Attempt, StillOpening
 from .._system._clock import LONG_AGO, now
 from ._client import REPLY_TIMEOUT, Address, Connector, PrivateLoop
-from ._connection import TROUBLE_PAUSE
+from ._health import TROUBLE_PAUSE
 from ._topology import MAX_REPLY_AGE, Topology
 
 MAX_FAILURE_AGE = 10.0  # For this long after a failed search, requests do not wait for the sentinels.

@@ -6,8 +6,10 @@ from typing import Any, Protocol
 from .._errors import code, is_temporary, is_timeout, suggests_failover
 from .._system._background import IDLE_TIME
 from .._system._clock import now
+from ._call import GLANCE
 from ._client import Address
-from ._connection import GLANCE, TROUBLE_PAUSE, Connection
+from ._connection import Connection
+from ._health import TROUBLE_PAUSE
 from ._router import Router
 
 REFUSED_PAUSE = 10.0  # before the next connection, after an error that will not pass by itself

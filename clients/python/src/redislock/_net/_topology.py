@@ -12,7 +12,7 @@ from .._system._attempt import Attempt, StillOpening
 from .._system._background import Wakeup
 from .._system._clock import LONG_AGO, now
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector
-from ._connection import TROUBLE_PAUSE
+from ._health import TROUBLE_PAUSE
 
 SLOTS = 16384
 LONGEST_TAG = 200  # A longer hash tag is replaced, so that the name of a channel stays short.

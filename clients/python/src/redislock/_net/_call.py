@@ -1,0 +1,104 @@
+"""A command, its outcome, and the time that is left for it."""
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .._system._attempt import Attempt
+from .._system._clock import LONGEST_SLEEP, now
+from ._client import REPLY_TIMEOUT, Address
+
+GLANCE = 0.1  # how soon a thread that waits for a socket notices that it should stop
+SHORTEST_GLANCE = 0.001
+SHORTEST_NAP = 0.25
+
+
+class Call:
+    """A command and its outcome. It is worth sending or awaiting for `time_left()` more seconds."""
+
+    # The outcome. `done` is set last, because the caller reads the other two from another thread as soon as it is.
+    reply: Any = None
+    error: Exception | None = None
+    done = False
+
+    # What the maker of the call asks for.
+    urgent = True  # others may wait for it, so it goes before requests that only enter or stay in a queue
+    repeatable = True  # it does no harm if it runs twice
+    travels_alone = True  # it joins no batch
+    borrows = True  # it may use a connection of the other purpose, even if the server accepts new ones
+    awaits_opening_from = math.inf  # nobody repeats it after this time, so it waits until a connection opens
+    shows_progress = True  # it shares its connections with the requests, so its reply shows that their queue moves
+
+    # What has happened on its way.
+    repeated = False  # an earlier copy may have run, or may still be under way
+    retries = False  # the last error is a fault of one connection, so another one gets the call
+    was_in_batch = False  # a batch has got its reply
+    opening: Attempt[None] | None = None  # the first opening that it has waited for at the current master
+    address: Address = ()  # where the last copy was sent
+    sent_at = 0.0  # and when; 0 if no socket has carried it
+
+    def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float]) -> None:
+        self.key = key
+        self.words = words
+        self.time_left = time_left
+
+    def begin(self, address: Address) -> Sequence[object]:
+        """Returns the words, in the moment before they are sent. Check `time_left` afterwards."""
+        self.sent_at = now()
+        self.address = address
+        return self.words
+
+    def abandon(self) -> None:
+        """Tells the thread or task that has the call to give up. If `sent_at` is 0 afterwards, it is never sent."""
+        self.time_left = lambda: 0
+
+    def glance(self) -> float:
+        """Returns how long a thread may wait for the socket before it checks whether the reply is still needed."""
+        return max(SHORTEST_GLANCE, min(GLANCE, self.time_left()))
+
+    def result(self) -> Any:
+        if self.error:
+            raise self.error
+        return self.reply
+
+
+class PatientCall(Call):
+    """A call that outlasts its `end` if only its own process has delayed it.
+
+    Until it is sent, each good reply of its master renews its time. Whoever awaits it must look at the time after each
+    `nap`. A later look means that the process or its event loop was held up, and that delay does not count.
+    """
+
+    def __init__(
+        self,
+        key: bytes,
+        words: Sequence[object],
+        end: Callable[[], float],
+        served_at: Callable[[bytes], float],
+        *,
+        least_time: float = 0.0,
+    ) -> None:
+        super().__init__(key, words, self._look)  # `abandon` ends this cycle.
+        self._end = end
+        self._served_at = served_at
+        time = now()
+        self._last_look = max(end() - time, least_time), time  # It is one value, because several threads look.
+
+    def _look(self) -> float:
+        left, looked_at = self._last_look
+        time = now()
+        if time < looked_at + SHORTEST_GLANCE:  # The request for a free lock looks several times in a row.
+            return left - (time - looked_at)
+        if not self.sent_at and (served_at := self._served_at(self.key)) > looked_at:
+            left, looked_at = REPLY_TIMEOUT, served_at
+        left -= min(time - looked_at, nap(left))
+        left = max(min(left, REPLY_TIMEOUT), self._end() - time)
+        self._last_look = left, time
+        return left
+
+
+def nap(left: float) -> float:
+    """Returns how long to sleep with this much time left. A delay can hide in a nap, so naps shorten near the end."""
+    if left <= SHORTEST_NAP:
+        return left
+    return max(left - REPLY_TIMEOUT, min(left / 2, LONGEST_SLEEP), SHORTEST_NAP)
