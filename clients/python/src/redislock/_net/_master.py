@@ -19,6 +19,7 @@ from ._call import Call
 from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, last_arrival
 from ._connection import MOST_ASIDE, Connection, Purpose
 from ._health import TROUBLE_PAUSE, Health
+from ._loop_exchange import LoopExchange
 from ._loop_pool import LoopPool
 from ._pace import Pace
 
@@ -48,11 +49,11 @@ class Master:
         self._awaited: dict[int, Connection] = {}  # for each thread that waits for a reply
         self._openings: dict[Purpose, list[Attempt[None]]] = {"request": [], "extension": []}
         self._working: weakref.WeakSet[Connection] = weakref.WeakSet()  # those that have had a reply
-        self._loops: dict[asyncio.AbstractEventLoop, LoopPool] = {}
+        self._loops: dict[asyncio.AbstractEventLoop, LoopExchange] = {}
 
     @property
     def is_connected(self) -> bool:
-        return bool(self._working) or any(pool.connections for pool in self._running_pools().values())
+        return bool(self._working) or any(exchange.pool.connections for exchange in self._running_loops().values())
 
     def take(self, purpose: Purpose, call: Call | None = None) -> Connection | None:
         """Returns an unused connection that suits the call, and that the server has not closed."""
@@ -214,13 +215,14 @@ class Master:
 
     async def send_async(self, call: Call) -> Any:
         loop = asyncio.get_running_loop()
-        pool = self._loops.get(loop)
-        if not pool:
+        exchange = self._loops.get(loop)
+        if not exchange:
             self._forget_closed_loops()
             pool = LoopPool(self._connector, self.address, self.health, self._invalidate)
-            self._loops[loop] = pool
+            exchange = LoopExchange(self._connector, self.address, self.health, pool)
+            self._loops[loop] = exchange
             await anext(pool.lifetime)  # The loop closes only generators that have begun.
-        return await pool.send(call)
+        return await exchange.send(call)
 
     def _forget_closed_loops(self) -> None:
         for loop in self._loops.copy():
@@ -232,9 +234,9 @@ class Master:
         self._close_unused(self._aside, self.health.outdates)
         for unused in self._unused.values():
             self._close_unused(unused, lambda connection: not self.health.allows(connection))
-        for loop, pool in self._loops.copy().items():
+        for loop, exchange in self._loops.copy().items():
             with suppress(RuntimeError):  # The loop is closed.
-                loop.call_soon_threadsafe(pool.sweep)
+                loop.call_soon_threadsafe(exchange.pool.sweep)
 
     def _open(self, purpose: Purpose, on_end: Callable[[], None]) -> Attempt[None]:
         """Begins an opening, or returns the latest one. While openings hang, a new one begins only now and then."""
@@ -294,14 +296,14 @@ class Master:
             connection = self.take("request") or self.take("extension")
             if connection:
                 return self.exchange(connection, call, asking=asking)
-            for loop, pool in self._running_pools().items():
-                if pool.unused and not asking:
-                    return self._send_in(loop, pool, call)
+            for loop, exchange in self._running_loops().items():
+                if exchange.pool.unused and not asking:
+                    return self._send_in(loop, exchange, call)
             time.sleep(BORROW_PAUSE)
         raise refusal
 
-    def _send_in(self, loop: asyncio.AbstractEventLoop, pool: LoopPool, call: Call) -> Any:
-        sending = asyncio.run_coroutine_threadsafe(pool.lend(call), loop)
+    def _send_in(self, loop: asyncio.AbstractEventLoop, exchange: LoopExchange, call: Call) -> Any:
+        sending = asyncio.run_coroutine_threadsafe(exchange.lend(call), loop)
         try:
             patience = min(call.time_left(), self._connector.timeout)
             return sending.result(max(0, patience))
@@ -309,8 +311,8 @@ class Master:
             sending.cancel()
             raise self._connector.silence() from None
 
-    def _running_pools(self) -> dict[asyncio.AbstractEventLoop, LoopPool]:
-        return {loop: pool for loop, pool in self._loops.copy().items() if loop.is_running()}
+    def _running_loops(self) -> dict[asyncio.AbstractEventLoop, LoopExchange]:
+        return {loop: exchange for loop, exchange in self._loops.copy().items() if loop.is_running()}
 
     def _await_reply(self, connection: Connection, call: Call) -> bool:
         """Tells whether a reply has come that counts."""
