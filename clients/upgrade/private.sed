@@ -7,8 +7,9 @@ s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
 
 # These private names of Python are in other modules.
 s/^from redislock\._connection import Call$/from redislock._net._call import Call/
+s/\bredislock\._master\.Master\._read_late_replies\b/redislock._net._sync_pool.SyncPool.read_late_replies/
 s/\bredislock\._background\b/redislock._system._background/
-s/\bredislock\.\(_blockers\|_client\|_connection\|_master\|_pace\)\b/redislock._net.\1/
+s/\bredislock\.\(_blockers\|_client\|_connection\|_pace\)\b/redislock._net.\1/
 s/\bredislock\.\(_lease\|_request\|_steps\|_wait\)\b/redislock._lock.\1/
 s/\bredislock\._exit\.MASTER_TIME\b/redislock._lock._exit_hooks.MASTER_TIME/
 s/^from redislock import _loop_turns, _pace$/from redislock._net import _loop_turns, _pace/

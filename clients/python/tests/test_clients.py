@@ -227,7 +227,9 @@ async def test_waiting_threads_share_their_looks_at_silent_connections(
     locks = AsyncLocks(redis.Redis(HOST, server.port), ttl=LONG, wait=4)
     await (await locks.acquire("k")).release()
     looks: list[float] = []
-    monkeypatch.setattr("redislock._net._master.Master._read_late_replies", lambda _: looks.append(time.monotonic()))
+    monkeypatch.setattr(
+        "redislock._net._sync_pool.SyncPool.read_late_replies", lambda _: looks.append(time.monotonic())
+    )
     server.freeze()
     await asyncio.gather(*(locks.acquire(f"order:{number}") for number in range(16)), return_exceptions=True)
     assert len(looks) < 20 + 60 * (looks[-1] - looks[0])

@@ -193,7 +193,7 @@ def _last_commands_by_master() -> dict[tuple[Runtime[Request], Address | None], 
 def _send_to(runtime: Runtime[Request], address: Address, commands: list[Command]) -> None:
     """Prefers an open connection, unless a forked child would keep that open beyond the end of this process."""
     master = runtime.router.master(address)
-    connection = None if _has_forked else master.take_soon(MASTER_TIME)
+    connection = None if _has_forked else master.pool.take_soon(MASTER_TIME)
     if connection:
         try:
             _send(runtime, connection.raw, commands)

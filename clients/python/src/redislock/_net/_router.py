@@ -86,9 +86,9 @@ class Router:
         master = self.master(address)
         try:
             self._callers.add(call)
-            connection = master.take("request", call)
+            connection = master.pool.take("request", call)
             if connection:
-                reply = master.exchange(connection, call)
+                reply = master.exchange.send(connection, call)
                 self._succeed(call, reply)
         except self.connector.errors as error:
             self._fail(call, master, error)
@@ -124,9 +124,9 @@ class Router:
             asking = call.error is not None and code(call.error) == "ASK"
             try:
                 master = self._target(call)
-                connection = master.take(purpose, call)
+                connection = master.pool.take(purpose, call)
                 if connection:
-                    reply = master.exchange(connection, call, asking=asking)
+                    reply = master.exchange.send(connection, call, asking=asking)
                 else:
                     master = self._target(call)  # `take` invalidates the master if it finds a closed connection.
                     reply = master.connect_and_exchange(purpose, call, asking=asking)
@@ -153,11 +153,11 @@ class Router:
         if waiting <= THREADS or address is None or self.connector.is_async or runs_handlers():
             return
         master = self.master(address)
-        size = master.pace.batch_size(waiting, THREADS)
-        connection = master.take_proven() if size > 1 else None
+        size = master.exchange.pace.batch_size(waiting, THREADS)
+        connection = master.pool.take_proven() if size > 1 else None
         if not connection:
             return
-        for call, outcome in master.exchange_batch(connection, gather(size)):
+        for call, outcome in master.exchange.send_batch(connection, gather(size)):
             if isinstance(outcome, Exception):
                 self._fail(call, master, outcome)
             else:
@@ -166,7 +166,7 @@ class Router:
 
     def give_up_reply(self) -> None:
         for master in self._masters.copy().values():
-            master.give_up_reply()
+            master.pool.give_up_reply()
 
     def close(self) -> None:
         self._closed = True
