@@ -230,7 +230,7 @@ def test_next_waiter_with_at_most_does_not_block(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 @pytest.mark.module(str(RELEASED))
-@pytest.mark.skipif(not RELEASED.exists(), reason="`scripts/released 5f66fe7` builds the module")
+@pytest.mark.skipif(not RELEASED.exists(), reason="`scripts/released 0.1.0-early` builds the module")
 def test_next_waiter_on_a_released_module(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     scene.take()

@@ -155,9 +155,13 @@ def test_rust(job: Job) -> int:
         job.run(ROOT, "scripts/setup", "procps")
     rustc = ["rustc", *rust_options(job), "--cap-lints=allow"]
     testkit = job.folder / "testkit"
+    if (testkit / "build.rs").exists():  # Releases since 0.6.0 have it.
+        job.run(ROOT, *rustc, testkit / "build.rs")
+        job.run(testkit, job.folder / "build", OUT_DIR=str(job.folder))
     if testkit.exists():
         library = ["--crate-type=lib", "--crate-name=redis_lock_testkit"]
-        job.run(ROOT, *rustc, *library, testkit / "src/lib.rs", CARGO_MANIFEST_DIR=str(testkit))
+        variables = {"CARGO_MANIFEST_DIR": str(testkit), "OUT_DIR": str(job.folder)}
+        job.run(ROOT, *rustc, *library, testkit / "src/lib.rs", **variables)
         rustc.append("--extern=redis_lock_testkit")
     package = job.folder / "clients/rust"
     features = [f'--cfg=feature="{name}"' for name in ("blocking", "cluster", "connection-manager", "sentinel", "tls")]

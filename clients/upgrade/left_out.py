@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from languages import HERE, Failure
+from releases import RELEASES
 
 
 @dataclass
 class Entry:
-    commits: list[str]
+    releases: list[str]
     language: str
     file: str
     test: str  # empty for the whole file
@@ -33,7 +34,7 @@ class Entry:
         paths[0].write_text(source)
 
 
-def read(releases: dict[str, list[str]]) -> list[Entry]:
+def read() -> list[Entry]:
     entries = []
     has_reason = False
     for line in (HERE / "left-out.txt").read_text().splitlines():
@@ -44,7 +45,10 @@ def read(releases: dict[str, list[str]]) -> list[Entry]:
         if not match or not has_reason:
             raise Failure(f"left-out.txt: a file or the reason is missing: {line}")
         entry = Entry(match[1].split(","), match[2], match[3], match[4])
-        if any(entry.language not in releases.get(commit, []) for commit in entry.commits):
-            raise Failure(f"left-out.txt: there is no such release or package: {line}")
+        for name in entry.releases:
+            if name not in RELEASES:
+                raise Failure(f"left-out.txt: {name} is not a name in releases.txt: {line}")
+            if entry.language not in RELEASES[name].packages:
+                raise Failure(f"left-out.txt: {name} has no package {entry.language} in releases.txt: {line}")
         entries.append(entry)
     return entries

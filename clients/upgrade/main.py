@@ -1,7 +1,8 @@
 """Checks that programs which were written for a release work with today's packages and module.
 
-    make test-upgrade-clients [CLIENT=go] [RELEASES=latest] [RELEASES="ee867a6 add90af"]
+    make test-upgrade-clients [CLIENT=go] [RELEASES=latest] [RELEASES="0.3.0 0.4.0"]
 
+RELEASES has names or commits from releases.txt.
 Each release's tests come from the git history, with their helpers and the pages whose programs they run.
 left-out.txt lists those that do not run, and private.sed adapts the others to private changes. Java and Rust also
 lock at each address of addresses.txt, and Rust runs generic.rs. The output of each check is in target/upgrade.
@@ -23,27 +24,19 @@ from tempfile import TemporaryDirectory
 import left_out
 from callers import CALLERS
 from languages import HERE, ROOT, TESTS, Failure, Job
+from releases import RELEASES, Release
 
-# The commit of each release, with its packages. The latest comes first.
-RELEASES = {
-    "5fbc32e": ["go", "java", "node", "python", "rust"],
-    "add90af": ["go", "java", "node", "python", "rust"],
-    "ee867a6": ["go", "java", "node", "python", "rust"],
-    "89e814e": ["go", "java", "node", "python", "rust"],
-    "dd86a03": ["go", "node", "python", "rust"],
-    "5f66fe7": ["go", "rust"],
-}
 PRIVATE = HERE / "private.sed"
 LOGS = ROOT / "target/upgrade"
 
 
-def check_release(commit: str, language: str, job: Job) -> str:
-    job.run(ROOT, "git", "archive", "-o", job.folder / "release.tar", commit)
+def check_release(release: Release, language: str, job: Job) -> str:
+    job.run(ROOT, "git", "archive", "-o", job.folder / "release.tar", release.commit)
     job.run(job.folder, "tar", "-xf", "release.tar")
-    if commit == "dd86a03":  # Some of its tests load the module of the release before it.
-        job.run(ROOT, "scripts/released", "5f66fe7")
-        job.run(ROOT, "install", "-Dt", job.folder / "target/released", "target/released/5f66fe7/libredis_lock.so")
-    entries = [entry for entry in left_out.read(RELEASES) if commit in entry.commits and entry.language == language]
+    if release.name == "0.1.0":  # Some of its tests load the module of the release before it.
+        job.run(ROOT, "scripts/released", "0.1.0-early")
+        job.run(ROOT, "install", "-Dt", job.folder / "target/released", RELEASES["0.1.0-early"].module)
+    entries = [entry for entry in left_out.read() if release.name in entry.releases and entry.language == language]
     for entry in entries:
         entry.remove_from(job.folder / "clients")
     job.run(job.folder / "clients" / language, "find", "-type", "f", "-exec", "sed", "-i", "-f", PRIVATE, "{}", "+")
@@ -67,27 +60,35 @@ def passes(name: str, check: Callable[[Job], str]) -> bool:
     return True
 
 
-def check_language(language: str, commits: list[str]) -> list[bool]:
-    commits = [commit for commit in commits if language in RELEASES[commit]]
-    if not commits:
+def check_language(language: str, releases: list[Release]) -> list[bool]:
+    releases = [release for release in releases if language in release.packages]
+    if not releases:
         return []
     # scripts/clients takes the same lock, because both use the language's tools and ports.
     with (ROOT / f"target/clients/{language}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        results = [passes(f"{language}-{commit}", partial(check_release, commit, language)) for commit in commits]
+        results = [passes(f"{language}-{each.name}", partial(check_release, each, language)) for each in releases]
         return results + [passes(f"{language}-{name}", check) for name, check in CALLERS.get(language, {}).items()]
 
 
-def main(client: str, releases: str) -> None:
-    commits = releases.replace("latest", next(iter(RELEASES))).split() or list(RELEASES)
-    for commit in commits:
-        if commit not in RELEASES:
-            sys.exit(f"{commit} is not one of the releases: {' '.join(RELEASES)}")
-        if subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True).returncode:
-            sys.exit(f"This folder lacks the commit {commit}. Use git clone, or git fetch --unshallow.")
+def find(word: str) -> Release:
+    """Returns the release that a word of RELEASES means."""
+    for release in reversed(RELEASES.values()):
+        if word in ("latest", release.name, release.commit):
+            return release
+    sys.exit(f"{word} is not one of the releases: {' '.join(RELEASES)}")
+
+
+def main(client: str, words: str) -> None:
+    releases = [find(word) for word in words.split() or list(reversed(RELEASES))]
+    for release in releases:
+        if unknown := [package for package in release.packages if package not in TESTS]:
+            sys.exit(f"releases.txt: {release.name} has an unknown package: {' '.join(unknown)}")
+        if subprocess.run(["git", "cat-file", "-e", release.commit], cwd=ROOT, capture_output=True).returncode:
+            sys.exit(f"This folder lacks the commit {release.commit}. Use git clone, or git fetch --unshallow.")
     for folder in LOGS, ROOT / "target/clients":
         folder.mkdir(parents=True, exist_ok=True)
-    results = [result for language in TESTS if client in language for result in check_language(language, commits)]
+    results = [result for language in TESTS if client in language for result in check_language(language, releases)]
     if not results:
         sys.exit(f"No package of these releases matches '{client}'.")
     if not all(results):
@@ -95,9 +96,9 @@ def main(client: str, releases: str) -> None:
 
 
 if __name__ == "__main__":
-    module, client, releases = sys.argv[1:]
+    module, client, words = sys.argv[1:]
     # The tests of the releases need a module whose path has no space.
     with TemporaryDirectory() as copies:
         os.environ["REDIS_LOCK_MODULE"] = shutil.copy(module, copies)
         os.environ["MODULE"] = os.environ["REDIS_LOCK_MODULE"]  # its name in Rust's tests until 0.4.0
-        main(client, releases)
+        main(client, words)

@@ -64,32 +64,33 @@ fn holds(locks: &str) -> BTreeSet<(&str, Vec<&str>)> {
 }
 
 #[test]
-fn a_stopped_group_of_release_3_grants_at_once_and_has_all_locks() {
+fn a_stopped_group_of_0_2_0_grants_at_once_and_has_all_locks() {
     assert_eq!(
-        locks_of_stopped_group(Release::THIRD, &["dump.rdb", COMPLETE]),
-        locks_without_ttls(Release::THIRD)
+        locks_of_stopped_group(Release::V0_2_0, &["dump.rdb", COMPLETE]),
+        locks_without_ttls(Release::V0_2_0)
     );
 }
 
 /// These notes have no stamp, so they are merged, and their holds cool down.
 #[test]
-fn without_other_files_the_notes_of_release_3_keep_all_keys_locked() {
+fn without_other_files_the_notes_of_0_2_0_keep_all_keys_locked() {
     assert_eq!(
-        holds(&locks_of_stopped_group(Release::THIRD, &[COMPLETE])),
-        holds(&locks_without_ttls(Release::THIRD))
+        holds(&locks_of_stopped_group(Release::V0_2_0, &[COMPLETE])),
+        holds(&locks_without_ttls(Release::V0_2_0))
     );
 }
 
 #[test]
-fn a_crashed_server_of_release_3_fits_every_group_and_has_the_longest_gap() {
-    let server = start(Release::THIRD, "confirmed/running", &[COMPLETE]);
+fn a_crashed_server_of_0_2_0_fits_every_group_and_has_the_longest_gap() {
+    let server = start(Release::V0_2_0, "confirmed/running", &[COMPLETE]);
     let mut client = server.client();
     assert_eq!(client.info("redislock_group"), "any");
     let gap_ms: u64 = client.info("redislock_gap_left_ms").parse().expect("a number");
     assert!((DAY_MS - 60_000..=DAY_MS + 2_000).contains(&gap_ms), "{gap_ms}");
 }
 
-for_each_release_since_4! {
+for_each_release! {
+    since V0_3_0:
     a_stopped_group_of_a_release_grants_at_once_and_has_all_locks,
     without_other_files_the_notes_of_a_release_keep_all_holders,
     each_file_of_a_release_names_its_group_and_keeps_the_setting_on,
@@ -130,8 +131,8 @@ fn await_reason(master: &Server, reason: &str) {
 }
 
 #[test]
-fn the_reasons_for_a_doubt_keep_the_names_of_release_4() {
-    let member = |folder| start(Release::FOURTH, folder, &[COMPLETE]);
+fn the_reasons_for_a_doubt_keep_the_names_of_0_3_0() {
+    let member = |folder| start(Release::V0_3_0, folder, &[COMPLETE]);
     await_reason(&member("confirmed/master"), "silence");
 
     let crashed = Group::join([member("confirmed/running"), member("confirmed/running")]);
@@ -149,7 +150,7 @@ fn the_reasons_for_a_doubt_keep_the_names_of_release_4() {
 /// Three servers without any file would grant at once. But this file has only a token, and no notes.
 #[test]
 fn a_file_of_format_version_1_counts_as_a_crash() {
-    let group = Group::join((0..3).map(|_| start(Release::SECOND, "rdb", &[COMPLETE])));
+    let group = Group::join((0..3).map(|_| start(Release::V0_1_0, "rdb", &[COMPLETE])));
     let mut master = group.client(0);
     eventually("the master has heard of the gaps", || {
         (master.info("redislock_doubt_reason") == "crash").then_some(())

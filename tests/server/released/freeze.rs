@@ -11,12 +11,14 @@ use redis::Value;
 use std::fs;
 use std::path::Path;
 
-/// Writes files like those in the folder `6` to `target/released/files`. After a release, add its
-/// files in a folder of their own. For `answers.txt`, first write the requests, and afterwards
-/// remove the lines that differ between servers. This command wrote the folder `6`, on Redis 7.0:
+/// Writes the files of the latest release to `target/released/files`. After a release, add its row
+/// to `releases.txt`, and create its folder with the requests of `answers.txt`. Then run these
+/// commands with its name, on Redis 7.0. Copy the files to the folder, and remove the lines of
+/// `answers.txt` that differ between servers.
 ///
 /// ```text
-/// export REDIS_LOCK_MODULE=target/released/5fbc32e/libredis_lock.so
+/// scripts/released 0.5.0
+/// export REDIS_LOCK_MODULE=target/released/$(scripts/released --commit 0.5.0)/libredis_lock.so
 /// cargo test --test server -- --ignored write_the
 /// ```
 #[test]
@@ -36,7 +38,7 @@ fn write_the_files_of_a_new_version() {
     let environment = environment.map(|(name, path)| (name, path.to_str().expect("UTF-8")));
     write_the_files_of_a_server(&to, &environment);
     write_the_files_of_a_group(&to.join("confirmed"), &environment);
-    fs::write(to.join("answers.txt"), replies::record(Release::SIXTH)).expect("a file");
+    fs::write(to.join("answers.txt"), replies::record(Release::LATEST)).expect("a file");
 }
 
 fn write_the_files_of_a_server(to: &Path, environment: &[(&str, &str)]) {
@@ -118,7 +120,7 @@ fn await_all_clear(replica: &Server) {
     catch_up(&mut master, &mut client);
 }
 
-/// Makes the server propagate the commands that the first release does not have.
+/// Makes the server propagate the commands that 0.1.0-early does not have.
 fn add_to_the_stream(server: &Server, environment: &[(&str, &str)]) {
     let mut client = server.client();
     client.say("LOCK.ACQUIRE notified alice 3600000 NOTIFY losses");

@@ -23,7 +23,7 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Starts the servers with a short maximum ttl, because the first two releases wait that long
+    /// Starts the servers with a short maximum ttl, because releases before 0.2.0 wait that long
     /// before they grant.
     pub fn start(module: &Path, settings: &[&'static str]) -> Self {
         let max_ttl = format!("redislock.max-ttl-ms {TTL_MS}");

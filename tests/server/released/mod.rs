@@ -1,8 +1,8 @@
 //! What a released version has stored or offered keeps working.
 //!
-//! The folders `1` to `6` contain files that the six releases have written. No test changes
-//! them, because they must stay exactly as users have them. Only the tests whose names begin with
-//! `upgrade` run a released module.
+//! Each row of `releases.txt` names a folder with files that the release has written. No test
+//! changes them, because they must stay exactly as users have them. Only the tests whose names begin
+//! with `upgrade` run a released module.
 
 /// Defines one test that calls the function `$name` of the parent module with one release.
 macro_rules! release_test {
@@ -15,41 +15,17 @@ macro_rules! release_test {
     };
 }
 
-/// Turns functions that take a `Release` into one test for each release.
+/// Turns functions that take a `Release` into one test for each release. With `since V0_2_0:` before
+/// the functions, the earlier releases get no tests.
 macro_rules! for_each_release {
-    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
+    (since $first:ident: $($(#[$attribute:meta])* $name:ident,)+) => {$(
         mod $name {
-            release_test!(release_1, FIRST, $(#[$attribute])* $name);
-            release_test!(release_2, SECOND, $(#[$attribute])* $name);
-            release_test!(release_3, THIRD, $(#[$attribute])* $name);
-            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
-            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
-            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
+            crate::support::releases_since!($first, release_test, $(#[$attribute])* $name);
         }
     )+};
-}
-
-/// Like `for_each_release`, for the releases whose servers keep notes.
-macro_rules! for_each_release_with_notes {
-    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
-        mod $name {
-            release_test!(release_3, THIRD, $(#[$attribute])* $name);
-            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
-            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
-            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
-        }
-    )+};
-}
-
-/// Like `for_each_release`, for version 0.3.0 and later.
-macro_rules! for_each_release_since_4 {
-    ($($(#[$attribute:meta])* $name:ident,)+) => {$(
-        mod $name {
-            release_test!(release_4, FOURTH, $(#[$attribute])* $name);
-            release_test!(release_5, FIFTH, $(#[$attribute])* $name);
-            release_test!(release_6, SIXTH, $(#[$attribute])* $name);
-        }
-    )+};
+    ($($(#[$attribute:meta])* $name:ident,)+) => {
+        for_each_release! { since V0_1_0_EARLY: $($(#[$attribute])* $name,)+ }
+    };
 }
 
 mod confirmed;
@@ -62,6 +38,7 @@ mod names;
 mod replies;
 mod stored;
 mod stream;
+mod table;
 mod upgrade;
 mod upgrade_conf;
 mod upgrade_files;

@@ -5,7 +5,8 @@ use crate::support::{Release, in_repository};
 use std::fs;
 use std::process::Command;
 
-for_each_release_since_4! {
+for_each_release! {
+    since V0_3_0:
     each_make_target_of_a_release_exists,
     each_file_that_a_release_installs_with_the_module_is_installed,
 }

@@ -11,8 +11,8 @@ for_each_release! {
 }
 
 fn a_released_replica_reports_when_asked_and_logs_no_error(release: Release) {
-    // The first release lacks the setting, and never reports on its own.
-    let confirms = release.module() != Release::FIRST.module();
+    // 0.1.0-early lacks the setting, and never reports on its own.
+    let confirms = release != Release::V0_1_0_EARLY;
     let settings: &[&str] = if confirms { &[CONFIRM] } else { &[] };
     let mut group = Group::join([
         installed::start(&module(), &[CONFIRM]),
