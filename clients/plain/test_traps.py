@@ -6,7 +6,8 @@ import select
 import socket
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -92,6 +93,15 @@ def test_phpredis_needs_a_new_object_after_a_timeout(suite: str, port: int) -> N
     assert new is False
 
 
+@contextmanager
+def fake_server(serve: Callable[[socket.socket], None]) -> Iterator[socket.socket]:
+    """Yields a listener, which a thread passes to `serve`."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(PATIENCE_S)
+        threading.Thread(target=serve, args=[listener], daemon=True).start()
+        yield listener
+
+
 def close_during_the_command(listener: socket.socket) -> None:
     """The client must send more than the sockets can buffer. It then finds the end as soon as it has written."""
     connection = listener.accept()[0]
@@ -103,9 +113,7 @@ def close_during_the_command(listener: socket.socket) -> None:
 
 
 def test_phpredis_5_notices_a_lost_reply_only_at_its_read_timeout(suite: str) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(PATIENCE_S)
-        threading.Thread(target=close_during_the_command, args=[listener], daemon=True).start()
+    with fake_server(close_during_the_command) as listener:
         code = f"""
             $redis = new Redis();
             $redis->connect('127.0.0.1', {listener.getsockname()[1]});
@@ -138,10 +146,8 @@ def stall_inside_the_reply(listener: socket.socket) -> None:
 
 @pytest.mark.parametrize("client", ["phpredis", "predis"])
 def test_only_phpredis_5_corrupts_a_reply_that_stalls(suite: str, client: str) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(PATIENCE_S)
+    with fake_server(stall_inside_the_reply) as listener:
         port = listener.getsockname()[1]
-        threading.Thread(target=stall_inside_the_reply, args=[listener], daemon=True).start()
         code = f"""
             if ('{client}' === 'predis') {{
                 $redis = new Predis\\Client(['port' => {port}, 'read_write_timeout' => 0.5]);
