@@ -170,7 +170,7 @@ func (e *epochs) failure() error {
 }
 
 func (e *epochs) ask(life context.Context, s *sentinel) {
-	if s.client != nil && now() >= s.replied.add(quiet) { // A proxy may have forgotten the connection.
+	if s.client != nil && now() >= s.replied.add(idleAfter) { // A proxy may have forgotten the connection.
 		s.disconnect()
 	}
 	reply, err := e.question(life, s)

@@ -4,6 +4,7 @@
 s/\bLine\.command(/Connection.command(/
 s/\b\(Answer\|FencedLock\)\.fieldsOf(/Reply.fieldsOf(/
 s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
+s/\bConnection\.SILENCE_MS\b/Connection.MAX_SILENCE_MS/
 
 # These private names of Python are in other modules.
 s/^from redislock\._connection import Call$/from redislock._net._call import Call/
@@ -13,6 +14,16 @@ s/\bredislock\.\(_blockers\|_client\|_connection\|_pace\)\b/redislock._net.\1/
 s/\bredislock\.\(_lease\|_request\|_steps\|_wait\)\b/redislock._lock.\1/
 s/\bredislock\._exit\.MASTER_TIME\b/redislock._lock._exit_hooks.MASTER_TIME/
 s/^from redislock import _loop_turns, _pace$/from redislock._net import _loop_turns, _pace/
+
+# These private constants of Python have other names.
+s/\b_client\.REPLY_TIMEOUT\b/_client.MAX_SILENCE/
+s/\b_loop_turns\.TURNS\b/_loop_turns.MAX_TURNS/
+s/\b_pace\.LARGEST_BATCH\b/_pace.MAX_BATCH/
+s/\b_pace\.SHORTEST_LEASE\b/_pace.MIN_BATCH_LEASE/
+s/\b_request\.CANCEL\b/_request.CANCEL_TIME/
+s/\b_steps\.RELEASE_WAIT\b/_steps.MAX_RELEASE_WAIT/
+s/\bMOST_BLOCKERS\b/MAX_BLOCKERS/
+s/"KEEP", "LISTENING_PAUSE"/"MAX_KEEP", "MAX_PAUSE"/
 
 # Only tests that are left out need these names.
 /^from redislock\._native import start_thread$/d

@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// maxErrorPause is the longest pause before a failed release is repeated.
+const maxErrorPause = time.Second
+
 // repeat is a failed release that goes on in the background.
 type repeat struct {
 	value    string        // the owner
@@ -35,7 +38,7 @@ func (m *Mutex) startRepeat(ctx context.Context, err error) {
 // run reports whether one of its releases has worked. The parameter err is the error of the first release.
 func (r *repeat) run(ctx context.Context, m *Mutex, err error) bool {
 	end := time.Now().Add(m.expiry) // No extension has reached further.
-	for pause := releasePause; mayPass(err) && time.Now().Before(end); pause = min(2*pause, time.Second) {
+	for pause := releasePause; mayPass(err) && time.Now().Before(end); pause = min(2*pause, maxErrorPause) {
 		select {
 		case <-time.After(pause):
 		case <-r.stop:

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// warnAfter is how long Lock may meet only errors or a quarantine before it logs that.
-	warnAfter = 5 * time.Second
+	// logAfter is how long Lock may meet only errors or a quarantine before it logs that.
+	logAfter = 5 * time.Second
 	// maxForeignKeys limits the memory of foreignKeys.
 	maxForeignKeys = 1000
 )
@@ -35,7 +35,7 @@ func (w *wait) try(ctx context.Context, value string, options []any) (bool, erro
 	m := w.mutex
 	// In a quarantine, the server returns an error only to a request without QUEUE. The position in the queue stays.
 	isQueued := m.position != 0
-	if isQueued && !w.warned && time.Since(w.probed) >= warnAfter {
+	if isQueued && !w.warned && time.Since(w.probed) >= logAfter {
 		w.probed = time.Now()
 		ok, err := m.hold(ctx, "LOCK.ACQUIRE", value)
 		if ok {
@@ -66,7 +66,7 @@ func (w *wait) fail(asked time.Time, err error) {
 		w.troubleSince = asked
 	}
 	w.trouble = err
-	if time.Since(w.troubleSince) >= warnAfter {
+	if time.Since(w.troubleSince) >= logAfter {
 		w.warn("redsync: a wait has met only errors for 5 s", err)
 	}
 }

@@ -4,7 +4,7 @@ import { now } from './time';
 /** The limit for one `Locks`, over all masters and keys. */
 const MAX_BLOCKERS = 8;
 /** The server may be at maxclients, so no new connection follows a refused one for this long. */
-const REFUSED_MS = 5000;
+const BLOCKER_PAUSE_MS = 5000;
 
 /** The connections to one master that carry blocked requests, one at a time, and nothing else. */
 export class Blockers {
@@ -42,7 +42,7 @@ export class Blockers {
 
   onClose(connection: Connection): void {
     const wasRefused = connection.hasFailed && this.unproven.has(connection);
-    if (wasRefused) this.nextOpening = now() + REFUSED_MS;
+    if (wasRefused) this.nextOpening = now() + BLOCKER_PAUSE_MS;
     this.unproven.delete(connection);
     this.connections.delete(connection);
     this.ofAllMasters.delete(connection);

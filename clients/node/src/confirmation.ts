@@ -3,11 +3,11 @@ import { hasCode, isRefusal } from './errors';
 import { NEVER, now } from './time';
 
 /** An operator can change the setting while the server runs, so an answer holds only for this long. */
-const VALID_MS = 60_000;
+const MAX_INFO_AGE_MS = 60_000;
 /** The pause after a question without a reply. */
-const RETRY_MS = 3000;
+const INFO_PAUSE_MS = 3000;
 /** A backlog needs a fresh answer, because a replica can fail at any time. */
-const VALID_IN_BACKLOG_MS = 3000;
+const MAX_INFO_AGE_IN_BACKLOG_MS = 3000;
 
 /** Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. */
 export class Confirmation {
@@ -23,18 +23,18 @@ export class Confirmation {
     if (!isDue) return;
     const reply = connection.sendUncounted(['info', 'redislock']);
     if (!reply) return;
-    this.dueAt = now() + VALID_MS;
+    this.dueAt = now() + MAX_INFO_AGE_MS;
     this.dueInBacklogAt = NEVER;
     reply.then(
       (text) => {
         this.isOn = /^redislock_one_holder:(?!off\b)/m.test(String(text));
         this.lacksReplica = /^redislock_one_holder:only one replica/m.test(String(text));
-        if (this.isOn) this.dueInBacklogAt = now() + VALID_IN_BACKLOG_MS;
+        if (this.isOn) this.dueInBacklogAt = now() + MAX_INFO_AGE_IN_BACKLOG_MS;
       },
       (error: unknown) => {
         // Each denial would be one more entry in the server's ACL log.
         if (hasCode(error, 'NOPERM')) this.dueAt = NEVER;
-        else if (!isRefusal(error)) this.dueAt = now() + RETRY_MS;
+        else if (!isRefusal(error)) this.dueAt = now() + INFO_PAUSE_MS;
       },
     );
   }

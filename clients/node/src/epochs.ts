@@ -5,9 +5,9 @@ import { hasCode, isRefusal, textOf } from './errors';
 import { ignore, NEVER, now, within } from './time';
 
 /** After the first reply, a lookup awaits the other sentinels for this long. A later reply counts in the next lookup. */
-const OTHERS_MS = 250;
+const OTHERS_TIME_MS = 250;
 /** A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can reset the epochs. */
-const STANDS_MS = 10_000;
+const STANDS_TIME_MS = 10_000;
 
 /** A view holds the latest reply of a sentinel. */
 interface View {
@@ -56,9 +56,9 @@ export class Epochs {
     const asked = sentinels.filter((sentinel) => !this.questions.has(sentinel)).map((sentinel) => this.begin(sentinel));
     await Promise.any([...this.questions.values()].map(({ reply }) => reply));
 
-    for (const question of asked) question.due = now() + OTHERS_MS;
+    for (const question of asked) question.due = now() + OTHERS_TIME_MS;
     const others = asked.filter(({ isAwaited }) => isAwaited).map(({ reply }) => reply);
-    await within(OTHERS_MS, Promise.allSettled(others)).catch(ignore);
+    await within(OTHERS_TIME_MS, Promise.allSettled(others)).catch(ignore);
 
     const winner = this.choose(sentinels, begun);
     this.preferred = winner.sentinel;
@@ -77,7 +77,7 @@ export class Epochs {
 
   private begin(sentinel: string): Question {
     const view = this.views.get(sentinel);
-    if (view) view.expiry = Math.min(view.expiry, now() + STANDS_MS);
+    if (view) view.expiry = Math.min(view.expiry, now() + STANDS_TIME_MS);
     const reply = this.ask(sentinel).finally(() => {
       this.questions.delete(sentinel);
       if (now() > question.due) this.slow.add(sentinel);

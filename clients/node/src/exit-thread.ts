@@ -4,9 +4,9 @@
 import { Worker } from 'node:worker_threads';
 import type { Command, Endpoint } from './drivers/driver';
 import { textOf } from './errors';
-import { now, RELEASE_MS } from './time';
+import { now, MAX_RELEASE_WAIT_MS } from './time';
 
-/** On a busy machine, the start of a thread can take longer than RELEASE_MS. */
+/** On a busy machine, the start of a thread can take longer than MAX_RELEASE_WAIT_MS. */
 const START_MS = 3000;
 /** Counts the threads that all copies of this package have started. */
 const OUR_THREADS = Symbol.for('redis-lock-client.threads');
@@ -160,6 +160,6 @@ export function endInThread(requests: ExitRequest[]): void {
   // A thread cannot use the open connections, so a distant server gets the time for a new one.
   const slowestOpeningMs = Math.max(0, ...threads.map(({ openingMs }) => openingMs));
   waitWhile(STARTING, threads, START_MS);
-  waitWhile(SENDING, threads, 2 * slowestOpeningMs + RELEASE_MS);
+  waitWhile(SENDING, threads, 2 * slowestOpeningMs + MAX_RELEASE_WAIT_MS);
   for (const thread of threads) logUnfinished(thread);
 }

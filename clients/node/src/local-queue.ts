@@ -1,5 +1,5 @@
 /** Each waiter on the server repeats its request, so a longer queue there would slow the lock down. */
-const POSITIONS = 64;
+const MAX_POSITIONS = 64;
 
 /** A caller is the function that lets it ask the server. */
 type Caller = () => void;
@@ -22,7 +22,7 @@ export class LocalQueue {
   /** Calls `admit` when the caller may ask, perhaps at once. Returns the function with which the caller leaves, once. */
   join(keys: readonly string[], limit: number, admit: Caller): (isGranted: boolean) => void {
     // One round trip must be able to fill a large limit.
-    const width = Math.max(POSITIONS, limit);
+    const width = Math.max(MAX_POSITIONS, limit);
     const name = `${width} ${JSON.stringify(keys)}`;
     const crowd = this.crowds.get(name) ?? new Crowd();
     if (crowd.asking < width) {

@@ -50,8 +50,14 @@ export interface Settings extends Options {
   atMost: number;
 }
 
+const DEFAULT_TTL_MS = 30_000;
+/** The safety margin would leave next to nothing of a shorter lease. */
+const MIN_TTL_MS = 10;
+/** The server's limit for one request. */
+const MAX_KEYS = 64;
+
 export const DEFAULTS: Settings = {
-  ttl: 30_000,
+  ttl: DEFAULT_TTL_MS,
   wait: Infinity,
   cooldown: 0,
   name: parse(process.argv[1] ?? 'node').name,
@@ -72,14 +78,17 @@ function whole(least: number): Rule {
 const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean'];
 
 const RULES: Record<keyof Options, Rule> = {
-  ttl: whole(10), // The safety margin would leave next to nothing of a shorter lease.
+  ttl: whole(MIN_TTL_MS),
   wait: ['a number of at least 0', (value) => typeof value === 'number' && value >= 0],
   shared: FLAG,
   limit: whole(1),
   cooldown: whole(0),
   name: ['a string', (value) => typeof value === 'string'],
   atLeast: whole(0),
-  atMost: ['a whole number of at least 10, or Infinity', (value) => value === Infinity || isWhole(value, 10)],
+  atMost: [
+    `a whole number of at least ${MIN_TTL_MS}, or Infinity`,
+    (value) => value === Infinity || isWhole(value, MIN_TTL_MS),
+  ],
   signal: ['an AbortSignal', (value) => value instanceof AbortSignal],
   handleSignals: FLAG,
 };
@@ -135,9 +144,9 @@ export type KeyList = readonly [string, ...string[]];
 export function listOf(keys: Keys, prefix: string): KeyList {
   const given: readonly unknown[] = Array.isArray(keys) ? keys : [keys];
   const list = (given.length > 1 ? [...new Set(given)] : given) as string[];
-  const hasValidLength = list.length >= 1 && list.length <= 64;
+  const hasValidLength = list.length >= 1 && list.length <= MAX_KEYS;
   if (!hasValidLength || list.some((key) => typeof key !== 'string')) {
-    throw new TypeError('keys must be a string, or an array of 1 to 64 strings');
+    throw new TypeError(`keys must be a string, or an array of 1 to ${MAX_KEYS} strings`);
   }
   return list.map((key) => prefix + key) as [string, ...string[]];
 }

@@ -1,12 +1,12 @@
 import slotOf from 'cluster-key-slot';
 import type { Connection } from './connection';
 import { textOf } from './errors';
-import { type Listeners, NEXT } from './listeners';
+import { type Listeners, NEXT_ENDING } from './listeners';
 import { uniqueName } from './owner';
 import { inBackground, now, Silence, Timer } from './time';
 
 const SLOTS = 16384;
-const RECONNECT_MS = 25;
+const RESUBSCRIBE_PAUSE_MS = 25;
 /** A new subscription wakes all listeners. Without one after this time, they are woken anyway: the master may have gone. */
 const GAP_MS = 250;
 /** A new subscription drops the shard channels if about this many are unused. SUNSUBSCRIBE confuses ioredis 5. */
@@ -35,7 +35,7 @@ const isForbidden = (error: unknown): boolean => /^(NOPERM|ERR unknown command) 
 /** The one subscription on which a master reports grants and losses. */
 export class Subscription {
   connection?: Connection;
-  private readonly channel = uniqueName('grants') + NEXT;
+  private readonly channel = uniqueName('grants') + NEXT_ENDING;
   /** The channels of the current connection, by slot. Only a confirmed one is sure to get each message. */
   private readonly channels = new Map<number | typeof PLAIN, 'requested' | 'confirmed'>();
   private readonly gap = new Timer(() => this.wake(PLAIN));
@@ -81,7 +81,7 @@ export class Subscription {
     if (this.isConfirmed(PLAIN)) inBackground(() => this.gap.set(now() + GAP_MS));
     this.connection = undefined;
     this.channels.clear();
-    inBackground(() => this.retry.set(now() + RECONNECT_MS));
+    inBackground(() => this.retry.set(now() + RESUBSCRIBE_PAUSE_MS));
   }
 
   private isConfirmed(slot: number | undefined): boolean {

@@ -5,7 +5,7 @@ import { advance, blockThisTurn, jump } from './fake-clock';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Options } from '../dist';
-import { SILENCE_MS } from '../dist/connection';
+import { MAX_SILENCE_MS } from '../dist/connection';
 import type { Command, Driver, Transport } from '../dist/drivers/driver';
 import { DriverLocks } from '../dist/locks';
 import { afterWriting, ignore, now, sleep } from '../dist/time';
@@ -204,7 +204,7 @@ scene('a waiter whose limit passes in a blocked event loop gets taken', async (n
 });
 
 scene('a reply is read if code blocks directly after the timer of its connection', async (network) => {
-  await network.outcome(SILENCE_MS - 100);
+  await network.outcome(MAX_SILENCE_MS - 100);
   network.beforeReply = () => sleep(200);
   void sleep(100).then(() => jump(5000));
   assert.equal(await network.outcome(6000), 'ok');

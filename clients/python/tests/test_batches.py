@@ -99,7 +99,7 @@ async def test_each_call_gets_its_own_reply(library: Any, setup: Single) -> None
         setup.server.call("DEL", key)
 
     await crowd.run(turn)
-    assert 1 < max(map(len, crowd.batches)) <= _pace.LARGEST_BATCH
+    assert 1 < max(map(len, crowd.batches)) <= _pace.MAX_BATCH
     await crowd.expect_no_locks()
 
 
@@ -141,7 +141,7 @@ async def test_a_cancelled_caller_leaves_its_batch_alone(library: Any, setup: Si
 
 async def test_a_turn_outlasts_the_cancellation_of_the_call_that_gets_it() -> None:
     turns = _loop_turns.Turns()
-    assert all(turns.take_free() for _ in range(_loop_turns.TURNS))
+    assert all(turns.take_free() for _ in range(_loop_turns.MAX_TURNS))
     waiting = asyncio.create_task(turns.wait(Call(b"k", [], lambda: LONG)))
     await asyncio.sleep(0)
     turns.pass_on()
@@ -219,7 +219,7 @@ async def test_each_call_of_a_broken_batch_gets_the_cause(library: Any, setup: S
 @pytest.mark.parametrize("option", ["ttl", "at_most"])
 async def test_short_leases_travel_alone(library: Any, setup: Single, option: str) -> None:
     crowd = Crowd(library, setup)
-    options: dict[str, Any] = {option: 0.9 * _pace.SHORTEST_LEASE}
+    options: dict[str, Any] = {option: 0.9 * _pace.MIN_BATCH_LEASE}
 
     async def turn(key: str) -> None:
         with suppress(redislock.LockLost):  # The machine can be busy.
@@ -273,7 +273,7 @@ def test_one_slow_reply_outweighs_the_quick_ones_after_it() -> None:
     pace = _pace.Pace()
     for _ in range(100):
         pace.record(0.001)
-    assert pace.batch_size(CALLERS, 8) == _pace.LARGEST_BATCH
+    assert pace.batch_size(CALLERS, 8) == _pace.MAX_BATCH
     assert pace.batch_size(8, 8) == 1
     for seconds in 0.2, 0.001, 0.001, 0.001:
         pace.record(seconds)
@@ -287,7 +287,7 @@ def test_a_loop_ends_cleanly_while_a_batch_has_no_reply(setup: Single, run: Run)
     program = run(f"""
         import logging, redis.asyncio
         redislock._net._pace.BATCH_TIME = 60
-        redislock._net._client.REPLY_TIMEOUT = {LONG}
+        redislock._net._client.MAX_SILENCE = {LONG}
         client = redis.asyncio.Redis(host="{HOST}", port={proxy.port}, socket_timeout={LONG})
         locks = redislock.AsyncLocks(client, ttl={LONG})
         logging.getLogger("redislock").disabled = True

@@ -14,7 +14,7 @@ from test_clients import LIBRARIES, kind
 from test_exit import GEVENT
 
 from redislock import AsyncLocks, LockError, Locks
-from redislock._net._blockers import MOST_BLOCKERS
+from redislock._net._blockers import MAX_BLOCKERS
 
 ENDLESS_BLOCKS = f"redislock._lock._wait.Wait._block_ms = lambda _: {LONG * 1000}"
 
@@ -107,7 +107,7 @@ def test_a_loop_that_has_ended_leaves_its_place_to_the_next(server: Server) -> N
 
     connections: set[str] = set()
     locks = AsyncLocks(redis.asyncio.Redis(host="127.0.0.1", port=server.port), ttl=LONG)
-    for _ in range(MOST_BLOCKERS + 1):
+    for _ in range(MAX_BLOCKERS + 1):
         asyncio.run(take_turn())
     eventually("they end", lambda: not connections & {client["id"] for client in server.client.client_list()})
     asyncio.run(locks.close())

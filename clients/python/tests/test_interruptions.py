@@ -86,8 +86,8 @@ def test_a_finalizer_does_not_hold_up_a_thread_of_the_package(server: Server, mo
         hold._request.runtime.timer.plan(0, hold._request.wake)
         return returned.is_set()
 
-    monkeypatch.setattr("redislock._lock._steps.RELEASE_WAIT", LONG)
-    monkeypatch.setattr("redislock._lock._request.CANCEL", LONG)
+    monkeypatch.setattr("redislock._lock._steps.MAX_RELEASE_WAIT", LONG)
+    monkeypatch.setattr("redislock._lock._request.CANCEL_TIME", LONG)
     holds: list[Any] = []
     locks, returned = Locks(server.client, ttl=LONG), threading.Event()
     threading.settrace(trace)

@@ -35,7 +35,7 @@ async def test_a_crowd_does_not_poll(shared: bool, monkeypatch: pytest.MonkeyPat
         async with locks.lock("k", shared=shared) as hold:
             return hold.token
 
-    for name in "KEEP", "LISTENING_PAUSE", "LOG_AFTER":
+    for name in "MAX_KEEP", "MAX_PAUSE", "LOG_AFTER":
         monkeypatch.setattr(f"redislock._lock._wait.{name}", LONG)
     locks = AsyncMemoryLocks(ttl=LONG)
     router = locks._runtime().router

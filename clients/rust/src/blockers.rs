@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The limit for one client, over all masters and runtimes.
 const MAX_BLOCKERS: usize = 8;
 /// The pause after a connection has failed to open. A full server must not get a try at each turn.
-const PAUSE: Duration = Duration::from_secs(10);
+const BLOCKER_PAUSE: Duration = Duration::from_secs(10);
 
 /// The pool of a client's blockers.
 pub(crate) struct Blockers {
@@ -44,7 +44,7 @@ impl Blockers {
         let mut all = self.sweep();
         let first = all.iter().find(|blocker| blocker.leads_to(endpoint)).cloned();
         if let Some(blocker) = first.or_else(|| self.add(&mut all, endpoint)) {
-            blocker.lazy.prepare(endpoint, PAUSE);
+            blocker.lazy.prepare(endpoint, BLOCKER_PAUSE);
         }
     }
 
@@ -94,7 +94,7 @@ impl Blockers {
     fn sweep(&self) -> MutexGuard<'_, Vec<Arc<Blocker>>> {
         let is_idle = |blocker: &Blocker| match blocker.lazy.latest() {
             Some(connection) => connection.is_idle(),
-            None => (blocker.added + PAUSE).is_over(),
+            None => (blocker.added + BLOCKER_PAUSE).is_over(),
         };
         let mut all = lock(&self.all);
         all.retain(|blocker| !(is_free(blocker) && is_idle(blocker)));
@@ -115,7 +115,7 @@ impl Blockers {
 impl Blocker {
     /// Waits until the connection is open. Returns `None` if it cannot be had.
     pub async fn connection(&self) -> Option<Arc<Connection>> {
-        self.lazy.connect(&self.endpoint, PAUSE).await.ok()
+        self.lazy.connect(&self.endpoint, BLOCKER_PAUSE).await.ok()
     }
 
     fn leads_to(&self, endpoint: &Arc<Endpoint>) -> bool {

@@ -2,7 +2,7 @@
 //! on its connection.
 
 use crate::clock::{AGES, BootTime};
-use crate::connection::{Connection, PATIENCE};
+use crate::connection::{Connection, MAX_SILENCE};
 use crate::mutex::lock;
 use redis::FromRedisValue;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// An operator can change the setting while the server runs, so an answer holds only for this long.
-const VALID: Duration = Duration::from_secs(60);
+const MAX_INFO_AGE: Duration = Duration::from_secs(60);
 /// The pause after a question without a reply.
-const RETRY: Duration = Duration::from_secs(3);
+const INFO_PAUSE: Duration = Duration::from_secs(3);
 
 pub(crate) struct Confirmation {
     is_on: AtomicBool,
@@ -33,24 +33,24 @@ impl Confirmation {
     pub fn ask_if_due(self: &Arc<Self>, connection: Arc<Connection>) {
         let mut due = lock(&self.due);
         if due.is_over() {
-            *due = BootTime::now() + VALID;
+            *due = BootTime::now() + MAX_INFO_AGE;
             tokio::spawn(Arc::clone(self).ask(connection));
         }
     }
 
     async fn ask(self: Arc<Self>, connection: Arc<Connection>) {
-        let pause = match connection.call(redis::cmd("INFO").arg("redislock"), PATIENCE).await {
+        let pause = match connection.call(redis::cmd("INFO").arg("redislock"), MAX_SILENCE).await {
             Ok(reply) => {
                 let info = String::from_redis_value(reply).unwrap_or_default();
                 let verdict = info.lines().find_map(|it| it.strip_prefix("redislock_one_holder:"));
                 self.is_on.store(verdict.is_some_and(|it| it != "off"), Ordering::Relaxed);
-                VALID
+                MAX_INFO_AGE
             }
             Err(error) => match error.code() {
                 // Each denial would be one more entry in the server's ACL log.
                 Some("NOPERM") => AGES,
-                Some(_) => VALID,
-                None => RETRY,
+                Some(_) => MAX_INFO_AGE,
+                None => INFO_PAUSE,
             },
         };
         *lock(&self.due) = BootTime::now() + pause;

@@ -16,15 +16,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// The longest silence of a working connection. A confirmed grant can wait a second for a replica.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(1_500);
+pub(crate) const MAX_SILENCE: Duration = Duration::from_millis(1_500);
 /// The longest silence of a sentinel, a node or a new connection, before another one is tried.
-pub(crate) const MAX_LOOKUP: Duration = Duration::from_secs(1);
+pub(crate) const MAX_LOOKUP_SILENCE: Duration = Duration::from_secs(1);
 /// While trouble lasts, the pause between two searches, and between two connections.
 pub(crate) const BACK_OFF: Duration = Duration::from_millis(250);
 /// The time without a reply after which a proxy may have forgotten a connection.
-const IDLE: Duration = Duration::from_secs(3);
+const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// How long an idle connection may take for its next reply.
-pub(crate) const IDLE_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const MAX_IDLE_SILENCE: Duration = Duration::from_millis(500);
 /// The interval of TCP keepalive packets, which find a dead connection within 20 seconds.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -119,7 +119,7 @@ impl Connection {
         let task = tokio::spawn(async move {
             tokio::select! {
                 reply = self.send(&command, is_asking) => reply,
-                silence = self.silent(PATIENCE * 2) => Err(silence),
+                silence = self.silent(MAX_SILENCE * 2) => Err(silence),
             }
         });
         task.await.unwrap_or_else(|_| Err(Error::no_server()))
@@ -178,7 +178,7 @@ impl Connection {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.has_no_reply_for(IDLE)
+        self.has_no_reply_for(IDLE_AFTER)
     }
 
     pub fn is_usable(&self) -> bool {

@@ -4,7 +4,7 @@
 //! their modules need not import `Master` in turn.
 
 use crate::clock::{BootTime, sleep_awake};
-use crate::connection::{Connection, MAX_LOOKUP};
+use crate::connection::{Connection, MAX_LOOKUP_SILENCE};
 use crate::error::Error;
 use crate::mutex::lock;
 use crate::opener::Opener;
@@ -47,11 +47,11 @@ impl Endpoint {
         let end = BootTime::now() + limit;
         let try_once = || self.opener.try_once(&self.server, receive.clone());
         let further = async {
-            sleep(MAX_LOOKUP).await;
+            sleep(MAX_LOOKUP_SILENCE).await;
             loop {
                 if !self.claim_short_try() {
-                    sleep(MAX_LOOKUP / 20).await;
-                } else if let Ok(Ok(connection)) = timeout(MAX_LOOKUP, try_once()).await {
+                    sleep(MAX_LOOKUP_SILENCE / 20).await;
+                } else if let Ok(Ok(connection)) = timeout(MAX_LOOKUP_SILENCE, try_once()).await {
                     *lock(&self.next_short_try) = BootTime::now();
                     return connection;
                 }
@@ -70,7 +70,7 @@ impl Endpoint {
         let mut next = lock(&self.next_short_try);
         let is_due = next.is_over();
         if is_due {
-            *next = BootTime::now() + MAX_LOOKUP;
+            *next = BootTime::now() + MAX_LOOKUP_SILENCE;
         }
         is_due
     }

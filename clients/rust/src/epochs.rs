@@ -3,7 +3,7 @@
 
 use crate::clock::BootTime;
 use crate::cluster::beside;
-use crate::connection::{Connection, MAX_LOOKUP};
+use crate::connection::{Connection, MAX_LOOKUP_SILENCE};
 use crate::error::Error;
 use crate::mutex::lock;
 use redis::{Cmd, ConnectionInfo, FromRedisValue};
@@ -132,7 +132,7 @@ impl Epochs {
         let Some(connection) = lock(&source.state).connection.clone() else { return };
         let mut command = redis::cmd("SENTINEL");
         command.arg("SENTINELS").arg(&source.subject.name);
-        let others: Vec<Fields> = match connection.call(&command, MAX_LOOKUP).await {
+        let others: Vec<Fields> = match connection.call(&command, MAX_LOOKUP_SILENCE).await {
             Ok(reply) => Vec::from_redis_value(reply).unwrap_or_default(),
             Err(error) => return self.warn_of_denial(&error),
         };
@@ -257,7 +257,7 @@ impl Sentinel {
 }
 
 pub(crate) async fn open(sentinel: &ConnectionInfo) -> Option<Connection> {
-    timeout(MAX_LOOKUP, Connection::open(sentinel, |_| {})).await.ok()?.ok()
+    timeout(MAX_LOOKUP_SILENCE, Connection::open(sentinel, |_| {})).await.ok()?.ok()
 }
 
 pub(crate) async fn masters(connection: &Connection) -> Option<Vec<Fields>> {
@@ -270,5 +270,5 @@ pub(crate) fn address_in(fields: &Fields, model: &ConnectionInfo) -> Option<Conn
 }
 
 async fn query<T: FromRedisValue>(connection: &Connection, command: &Cmd) -> Option<T> {
-    T::from_redis_value(connection.call(command, MAX_LOOKUP).await.ok()?).ok()
+    T::from_redis_value(connection.call(command, MAX_LOOKUP_SILENCE).await.ok()?).ok()
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::{self, Handle};
 use tokio::sync::Semaphore;
 
-const POSITIONS: u16 = 64;
+const MAX_POSITIONS: u16 = 64;
 
 /// Each runtime has its own queues, because the waiters of an idle runtime never leave.
 type Name = (runtime::Id, Vec<Vec<u8>>, u16);
@@ -19,7 +19,7 @@ impl LocalQueues {
     /// Returns the queue of these keys.
     pub fn of(&self, keys: &[Vec<u8>], limit: u16) -> Arc<LocalQueue> {
         // One round trip must be able to fill a large limit.
-        let size = limit.max(POSITIONS);
+        let size = limit.max(MAX_POSITIONS);
         let mut all = lock(&self.0);
         // Unused queues leave before the map grows. The spare room keeps these sweeps rare.
         if all.len() == all.capacity() {

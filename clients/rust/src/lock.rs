@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::clock::{BootTime, millis};
-use crate::connection::PATIENCE;
+use crate::connection::MAX_SILENCE;
 use crate::error::Error;
 use crate::local_queue::Turn;
 use crate::master::{Lane, Route};
@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long the server refuses requests of an owner that has cancelled its wait, in milliseconds.
-const CANCEL_MS: u64 = 10_000;
+const CANCEL_TIME_MS: u64 = 10_000;
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 /// The name and the settings of a lock. One `Lock` can be used for many requests, even concurrent
 /// ones.
@@ -66,7 +67,7 @@ impl Client {
         Lock {
             client: self.clone(),
             keys: keys.into_iter().map(|key| key.as_ref().to_vec()).collect(),
-            ttl: Duration::from_secs(30),
+            ttl: DEFAULT_TTL,
             shown_ttl: None,
             wait: None,
             owner: None,
@@ -204,13 +205,13 @@ impl Lock {
 
     /// Creates LOCK.RELEASE. With `cancels`, the server also refuses late requests of the owner.
     pub(crate) fn release_command(&self, owner: &Owner, cancels: bool) -> Cmd {
-        self.command("RELEASE", owner).arg(cancels.then_some(("CANCEL", CANCEL_MS))).take()
+        self.command("RELEASE", owner).arg(cancels.then_some(("CANCEL", CANCEL_TIME_MS))).take()
     }
 
     pub(crate) fn route(&self, lane: Lane) -> Route<'_> {
         // A holder needs the time to try another connection before its lease expires.
         let patience = if lane == Lane::Holds { self.ttl / 8 } else { self.ttl };
-        let patience = patience.clamp(Duration::from_millis(50), PATIENCE);
+        let patience = patience.clamp(Duration::from_millis(50), MAX_SILENCE);
         // An earlier extension must not overtake the one that shortens the lease.
         let is_ordered = lane == Lane::Holds && !self.at_least.is_zero();
         Route { is_ordered, ..Route::new(&self.keys[0], lane, patience) }

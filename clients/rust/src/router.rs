@@ -6,7 +6,7 @@
 use crate::blockers::Blockers;
 use crate::clock::{BootTime, Clock, sleep_until};
 use crate::cluster::{Shards, ask_in_turn, redirection};
-use crate::connection::{BACK_OFF, Connection, IDLE_PATIENCE};
+use crate::connection::{BACK_OFF, Connection, MAX_IDLE_SILENCE};
 use crate::error::{Error, ErrorKind};
 use crate::master::{Lane, Master, Route, is_crowded};
 use crate::memory_server;
@@ -22,9 +22,9 @@ use tokio::time::timeout;
 
 const MAX_REDIRECTIONS: usize = 5;
 /// The age at which the reply of the sentinels is checked.
-const CHECK_INTERVAL: Duration = Duration::from_millis(750);
+const MAX_LOOKUP_AGE: Duration = Duration::from_millis(750);
 /// How long a request waits for that check. Silent sentinels must not stop all requests.
-const MAX_CHECK: Duration = Duration::from_secs(1);
+const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) enum Topology {
     Single,
@@ -197,7 +197,7 @@ impl Router {
     /// Comes before a request, because a deposed master may still grant locks.
     async fn check_sentinels(self: &Arc<Self>) {
         if self.has_sentinels() && self.known(None).is_some() {
-            let _ = timeout(MAX_CHECK, self.search(Reason::Check)).await;
+            let _ = timeout(MAX_SENTINEL_WAIT, self.search(Reason::Check)).await;
         }
     }
 
@@ -233,9 +233,9 @@ impl Router {
         let mut connection = master.connection(&lazy, route).await?;
         // A guarded command is never repeated, so PING first checks an idle connection.
         while route.lane == Lane::Guards && connection.is_idle() {
-            let pong = connection.call(&redis::cmd("PING"), IDLE_PATIENCE).await;
+            let pong = connection.call(&redis::cmd("PING"), MAX_IDLE_SILENCE).await;
             if pong.is_err_and(|error| error.code().is_none()) {
-                master.set_aside(&connection, IDLE_PATIENCE);
+                master.set_aside(&connection, MAX_IDLE_SILENCE);
                 connection = master.connection(&lazy, route).await?;
             }
         }
@@ -280,7 +280,7 @@ impl Router {
         is_asking: bool,
     ) -> Result<Value, Error> {
         let was_idle = route.lane != Lane::Guards && connection.is_idle();
-        let patience = if was_idle { route.patience.min(IDLE_PATIENCE) } else { route.patience };
+        let patience = if was_idle { route.patience.min(MAX_IDLE_SILENCE) } else { route.patience };
         let mut reply = std::pin::pin!(async {
             // The replies to a long row of cancelled requests must not look like silence.
             match route.lane == Lane::Requests && is_crowded(connection) {
@@ -354,7 +354,7 @@ impl Router {
     pub async fn follow_sentinels(self: &Arc<Self>) {
         loop {
             let ended = self.latest_search.lock().await.as_ref().map(|search| search.ended);
-            sleep_until(ended.unwrap_or_else(BootTime::now) + CHECK_INTERVAL).await;
+            sleep_until(ended.unwrap_or_else(BootTime::now) + MAX_LOOKUP_AGE).await;
             let _ = self.search(Reason::Check).await;
         }
     }
@@ -369,7 +369,7 @@ impl Router {
         let mut latest = Arc::clone(&self.latest_search).lock_owned().await;
         let is_recent = |search: &&Search| match reason {
             Reason::Trouble => search.reason == reason && !(search.ended + BACK_OFF).is_over(),
-            Reason::Check => !(search.ended + CHECK_INTERVAL).is_over(),
+            Reason::Check => !(search.ended + MAX_LOOKUP_AGE).is_over(),
         };
         if let Some(search) = latest.as_ref().filter(is_recent) {
             return self.adopt(search.found.clone());

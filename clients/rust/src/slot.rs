@@ -4,6 +4,9 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 #[cfg(feature = "cluster")]
+const SLOTS: u16 = 16_384;
+
+#[cfg(feature = "cluster")]
 pub(crate) type Slot = redis::cluster_routing::Slot;
 #[cfg(not(feature = "cluster"))]
 pub(crate) type Slot = ();
@@ -17,7 +20,7 @@ pub(crate) fn slot_of(_key: &[u8]) -> Slot {
 #[cfg(feature = "cluster")]
 pub(crate) fn number_of(slot: Slot) -> Option<u16> {
     static NUMBERS: LazyLock<HashMap<Slot, u16>> =
-        LazyLock::new(|| (0..16_384).filter_map(|it| Some((Slot::new(it)?, it))).collect());
+        LazyLock::new(|| (0..SLOTS).filter_map(|it| Some((Slot::new(it)?, it))).collect());
     NUMBERS.get(&slot).copied()
 }
 
@@ -42,7 +45,7 @@ mod tests {
 
     #[test]
     fn each_slot_has_a_tag() {
-        for slot in (0..16_384).filter_map(Slot::new) {
+        for slot in (0..SLOTS).filter_map(Slot::new) {
             assert_eq!(slot_of(format!("{{{}}}name", tag_of(slot)).as_bytes()), slot);
         }
     }

@@ -2,10 +2,10 @@
 
 use crate::background::Background;
 use crate::clock::BootTime;
-use crate::connection::{BACK_OFF, Connection, IDLE_PATIENCE, PATIENCE};
+use crate::connection::{BACK_OFF, Connection, MAX_IDLE_SILENCE, MAX_SILENCE};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind};
-use crate::listeners::{Listeners, NEXT};
+use crate::listeners::{Listeners, NEXT_ENDING};
 use crate::mutex::lock;
 use crate::owner::Owner;
 use crate::slot::{Slot, tag_of};
@@ -56,7 +56,7 @@ impl Channels {
     pub fn new() -> Self {
         Self {
             listeners: Arc::new(Listeners::default()),
-            name: format!("{}{NEXT}", Owner::new("grants")),
+            name: format!("{}{NEXT_ENDING}", Owner::new("grants")),
             refused_until: Mutex::new([None, None]),
         }
     }
@@ -162,7 +162,7 @@ async fn serve(
                 let Some((topic, since)) = wish else { return };
                 let Some(channel) = channels.name(topic) else { continue };
                 let name = if topic.slot().is_some() { "SSUBSCRIBE" } else { "SUBSCRIBE" };
-                let reply = connection.call(redis::cmd(name).arg(channel), PATIENCE).await;
+                let reply = connection.call(redis::cmd(name).arg(channel), MAX_SILENCE).await;
                 match &reply {
                     Ok(_) => {
                         since.send_replace(Some(BootTime::now()));
@@ -174,8 +174,8 @@ async fn serve(
                 reply
             }
             () = channels.listeners.in_use_after(HEARTBEAT) => {
-                let has_rested = connection.has_no_reply_for(HEARTBEAT + PATIENCE);
-                let patience = if has_rested { IDLE_PATIENCE } else { PATIENCE };
+                let has_rested = connection.has_no_reply_for(HEARTBEAT + MAX_SILENCE);
+                let patience = if has_rested { MAX_IDLE_SILENCE } else { MAX_SILENCE };
                 connection.call(&redis::cmd("PING"), patience).await
             }
         };

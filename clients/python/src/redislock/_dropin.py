@@ -16,7 +16,7 @@ from ._lock._caller import BaseLocks
 from ._lock._lease import GONE, POLL
 from ._lock._request import Request
 from ._net._call import PatientCall
-from ._net._client import REPLY_TIMEOUT, errors_of, library_of
+from ._net._client import MAX_SILENCE, errors_of, library_of
 from ._options import Settings, milliseconds
 from ._system._clock import LONG_AGO, now
 from ._threads import run
@@ -205,7 +205,7 @@ class _Commands:
 
     def _repeat_release(self, owner: bytes) -> None:
         """Ignores the reply, because the first request has released the lock unless a failover has undone that."""
-        end = now() + REPLY_TIMEOUT
+        end = now() + MAX_SILENCE
         while True:
             try:
                 self._client.execute_command("LOCK.RELEASE", self.name, owner)

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 const FIRST_RELEASE_PAUSE: Duration = Duration::from_millis(200);
-const MAX_RELEASE_PAUSE: Duration = Duration::from_secs(1);
+const MAX_ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// After this time without a reply, the client tries to open a new connection to the server.
-const MAX_SILENCE: Duration = Duration::from_millis(300);
+const MAX_QUORUM_SILENCE: Duration = Duration::from_millis(300);
 
 type CallResult = Result<Value, Error>;
 pub(super) type Call = Pin<Box<dyn Future<Output = CallResult> + Send>>;
@@ -37,7 +37,7 @@ pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
             silent(&connection).await;
         }
         connection.retire();
-        Error::no_reply(&connection.address, MAX_SILENCE)
+        Error::no_reply(&connection.address, MAX_QUORUM_SILENCE)
     };
     tokio::select! {
         biased;
@@ -49,10 +49,10 @@ pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
 /// Unlike [`Connection::silent`], this counts blocked time, as the timer of an attempt does. The
 /// short steps of that function would wake a crowd so often that its attempts run out of time.
 async fn silent(connection: &Connection) {
-    let mut end = BootTime::now() + MAX_SILENCE;
+    let mut end = BootTime::now() + MAX_QUORUM_SILENCE;
     while !end.is_over() {
         sleep_until(end).await;
-        end = connection.last_reply() + MAX_SILENCE;
+        end = connection.last_reply() + MAX_QUORUM_SILENCE;
     }
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn release(node: &Arc<Master>, request: &Request, is_pending: b
     let mut reply = call(node, &command(is_pending)).await;
     while reply.as_ref().is_err_and(Error::may_pass) {
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_RELEASE_PAUSE);
+        pause = (pause * 2).min(MAX_ERROR_PAUSE);
         // The server returns 0 if an earlier LOCK.RELEASE has already released the lock.
         reply = call(node, &command(true)).await.map(|_| Value::Int(1));
     }

@@ -22,7 +22,7 @@ from ._runtime import Runtime
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-MOST_KEYS = 64
+MAX_KEYS = 64
 
 # The requests of the blocks around the running code, the innermost last. It can also have some that have ended.
 _enclosing: ContextVar[Sequence[Request]] = ContextVar("redislock", default=())
@@ -56,8 +56,8 @@ class BaseLocks:
             if not isinstance(key, Key):
                 raise TypeError(f"each key must be str or bytes, not {key!r}")
         names = list(dict.fromkeys(map(self._encode, keys)))  # in their order, each once
-        if not 1 <= len(names) <= MOST_KEYS:
-            raise ValueError(f"a lock needs 1 to {MOST_KEYS} keys, not {len(names)}")
+        if not 1 <= len(names) <= MAX_KEYS:
+            raise ValueError(f"a lock needs 1 to {MAX_KEYS} keys, not {len(names)}")
         runtime = self._runtime()
         if self._closed:
             raise LockError(f"no lock is granted: {_steps.CLOSED}")

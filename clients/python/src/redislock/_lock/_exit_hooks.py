@@ -19,7 +19,7 @@ from .._errors import code, describe
 from .._native import unpatched
 from .._net._client import Address
 from .._system._clock import now
-from ._request import CANCEL, Request
+from ._request import CANCEL_TIME, Request
 from ._runtime import Runtime
 
 MASTER_TIME = 0.4  # to await a busy connection, again to open one, and again for the replies
@@ -207,7 +207,7 @@ def _send_to(runtime: Runtime[Request], address: Address, commands: list[Command
 
 def _last_words(request: Request) -> Command | None:
     """Halts the request, and returns the command that ends it with the process."""
-    request.halted_until = now() + CANCEL  # A later exit handler may wait for the thread of the caller.
+    request.halted_until = now() + CANCEL_TIME  # A later exit handler may wait for the thread of the caller.
     if not (request.is_granted or request.is_parked):
         request.lacks_reply = True  # Its thread may be about to send a request, which CANCEL must bar.
     # Another thread can get the grant at any moment, so this asks again.

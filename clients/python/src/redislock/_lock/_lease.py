@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 POLL = 0.05  # the pause before another try, where no message will say when
-LONGEST_PAUSE = 1.0  # After errors, the pause doubles up to this.
-SHORTEST_PATIENCE = 0.25  # for the reply to an extension
+MAX_ERROR_PAUSE = 1.0  # After errors, the pause doubles up to this.
+MIN_PATIENCE = 0.25  # for the reply to an extension
 AT_ONCE = 0.0  # a time for the timer that has always passed
 GONE = "the server no longer has it"
 
@@ -166,7 +166,7 @@ class Lease:
         before_extension = self.before_extension  # Another thread can clear it.
         if before_extension:
             before_extension()
-        end = now() + max(self._settings.ttl / 3, SHORTEST_PATIENCE)  # There is time for another try.
+        end = now() + max(self._settings.ttl / 3, MIN_PATIENCE)  # There is time for another try.
         call = _Extension(self._request, self, lambda: min(end - now(), self._deadline - now()))
         if self.time_left():
             self._runtime.router.send(call, "extension")
@@ -184,7 +184,7 @@ class Lease:
         if call.error and code(call.error) != "WRONGTYPE":  # WRONGTYPE means that the lock is gone.
             self._record_failure(call.error)
             pause = min(self._pause, max(POLL, self.time_left() / 10), self._settings.ttl / 10)
-            self._pause = min(2 * pause, LONGEST_PAUSE)
+            self._pause = min(2 * pause, MAX_ERROR_PAUSE)
             return now() + pause
         if not call.reply:
             self.lose(self._why_gone())

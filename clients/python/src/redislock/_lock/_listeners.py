@@ -12,7 +12,7 @@ from .._net._topology import Cluster
 from ._owner import Listener, Owner, unique_name
 
 # A channel with this ending also gets the name of an owner whose waiter has become first, with the same ending.
-NEXT = b"+next"
+NEXT_ENDING = b"+next"
 
 
 class Listeners:
@@ -20,7 +20,7 @@ class Listeners:
 
     def __init__(self, router: Router) -> None:
         self.router = router
-        self.channel = unique_name("grants") + NEXT
+        self.channel = unique_name("grants") + NEXT_ENDING
         self.refused = False  # the server does not accept NOTIFY
         self.closed = False
         self._all: set[Listener] = set()
@@ -73,10 +73,10 @@ class Listeners:
         _wake(it for it in self._all.copy() if channel in (None, it.channel) and (even_refused or not it.is_refused))
 
     def deliver(self, message: bytes) -> None:
-        owner = self.owners.get(message.removesuffix(NEXT))
+        owner = self.owners.get(message.removesuffix(NEXT_ENDING))
         if not owner:
             return
-        if message.endswith(NEXT):
+        if message.endswith(NEXT_ENDING):
             for listener in owner.listeners.copy():
                 listener.become_next()
         else:

@@ -9,7 +9,7 @@ from typing import Protocol
 from .._net._client import Address
 
 # A message names only the owner, so all its requests ask the server again. The limit keeps that cost linear.
-MAX_LISTENERS = 32
+MAX_LOCKS_OF_OWNER = 32
 
 
 def unique_name(name: str) -> bytes:
@@ -50,7 +50,7 @@ class Owner:
 
     def reserve(self, keys: Sequence[bytes]) -> bool:
         """Reserves all of the keys or none."""
-        if len(self.listeners) >= MAX_LISTENERS:
+        if len(self.listeners) >= MAX_LOCKS_OF_OWNER:
             return False
         for key in keys:
             reserved_by = self._keys.setdefault(key, keys)  # It is atomic, so only one request gets the key.

@@ -11,15 +11,15 @@ from .._native import NoThread
 from .._net._call import Call
 from .._net._client import Address
 from .._net._errand import Errand
-from .._net._pace import SHORTEST_LEASE
+from .._net._pace import MIN_BATCH_LEASE
 from .._options import Settings, milliseconds
 from .._system._clock import now
-from ._lease import GONE, LONGEST_PAUSE, POLL, Lease
+from ._lease import GONE, MAX_ERROR_PAUSE, POLL, Lease
 from ._owner import Owner
-from ._runtime import Line, Runtime
+from ._runtime import LocalQueue, Runtime
 
-CANCEL = 10.0  # how long the server refuses late requests of an owner that has given up
-POSITIONS = 64  # This many callers of a lock ask the server. The others wait in the local queue.
+CANCEL_TIME = 10.0  # how long the server refuses late requests of an owner that has given up
+MAX_POSITIONS = 64  # This many callers of a lock ask the server. The others wait in the local queue.
 
 
 class Request:
@@ -40,7 +40,7 @@ class Request:
     address: Address | None = None  # the master that has replied last
     is_refused = False  # it pauses after an error reply
     is_parked = False  # it waits in the local queue, and has sent nothing
-    _line: "tuple[object, Line[Request]] | None" = None  # its local queue, with the name
+    _local_queue: "tuple[object, LocalQueue[Request]] | None" = None  # with its name
     halted_until = 0.0  # the process ends and has cancelled the request, so the caller must not begin its work
 
     _release_lacks_reply = False  # an earlier copy of the last command may have run
@@ -77,46 +77,46 @@ class Request:
 
     @property
     def has_short_lease(self) -> bool:
-        return self.first_lease < SHORTEST_LEASE
+        return self.first_lease < MIN_BATCH_LEASE
 
     @property
     def _positions(self) -> int:
         """One round trip must be able to fill a large limit."""
-        return max(POSITIONS, self.settings.most_holders)
+        return max(MAX_POSITIONS, self.settings.most_holders)
 
-    def join_line(self, loop: object) -> None:
+    def join_local_queue(self, loop: object) -> None:
         """Each event loop has its own local queues, so that a blocked loop holds up no other callers."""
-        lines = self.runtime.lines
+        queues = self.runtime.local_queues
         name: object = (loop, self._positions, *self.keys)
-        line = lines.setdefault(name, Line())
-        # Short waits would run out soon after the line, so newcomers get a second one while that has room.
+        queue = queues.setdefault(name, LocalQueue())
+        # Short waits would run out soon after the queue, so newcomers get a second one while that has room.
         second = (name, "newcomers")
-        is_full = len(line) >= self._positions
-        if line.has_given_up and is_full and len(lines.get(second, ())) < self._positions:
+        is_full = len(queue) >= self._positions
+        if queue.has_given_up and is_full and len(queues.get(second, ())) < self._positions:
             name = second
-            line = lines.setdefault(name, Line())
-        self._line = name, line
-        self.is_parked = True  # This comes first, because another thread can clear it as soon as it is in the line.
-        line.append(self)
-        if self in line[: self._positions]:
+            queue = queues.setdefault(name, LocalQueue())
+        self._local_queue = name, queue
+        self.is_parked = True  # This comes first, because another thread can clear it as soon as it is in the queue.
+        queue.append(self)
+        if self in queue[: self._positions]:
             self.is_parked = False
 
-    def leave_line(self) -> None:
+    def leave_local_queue(self) -> None:
         """If a signal handler raises, the next call does the rest."""
-        if not self._line:
+        if not self._local_queue:
             return
-        name, line = self._line
-        if self in line[: self._positions]:
-            line.has_given_up = not self.is_granted
-        if self in line:
-            line.remove(self)
-        if not line:  # A caller that joins just now still gets its turn, in a line that nobody else finds.
-            self.runtime.lines.pop(name, None)
-        for request in line[: self._positions]:
+        name, queue = self._local_queue
+        if self in queue[: self._positions]:
+            queue.has_given_up = not self.is_granted
+        if self in queue:
+            queue.remove(self)
+        if not queue:  # A caller that joins just now still gets its turn, in a queue that nobody else finds.
+            self.runtime.local_queues.pop(name, None)
+        for request in queue[: self._positions]:
             if request.is_parked:
                 request.is_parked = False
                 request.announce()
-        self._line = None
+        self._local_queue = None
 
     def command(self, verb: str, *words: object) -> list[object]:
         if len(self.keys) == 1:
@@ -162,7 +162,7 @@ class Request:
     def stop(self) -> bool:
         """Ends the extensions. Returns True only to the first caller, which must release the lock."""
         self.lease.stop()
-        self.leave_line()
+        self.leave_local_queue()
         earlier_stops = next(self._stops)
         if earlier_stops:
             return False
@@ -171,7 +171,7 @@ class Request:
 
     def last_command(self) -> list[object] | None:
         """Returns the command that ends the request. CANCEL also bars commands that are still under way."""
-        barring = ["CANCEL", milliseconds(CANCEL)] if self._must_cancel() else []
+        barring = ["CANCEL", milliseconds(CANCEL_TIME)] if self._must_cancel() else []
         if not self.is_granted:
             return self.command("RELEASE", *barring) if barring else None
         rest = self.lease.kept_for()
@@ -253,7 +253,7 @@ class Request:
     def _conclude_release(self, call: Call) -> None:
         if not self.released(call):
             pause = self._release_pause
-            self._release_pause = min(2 * pause, LONGEST_PAUSE)
+            self._release_pause = min(2 * pause, MAX_ERROR_PAUSE)
             self._release_after(pause)
 
     def _release_after(self, pause: float) -> None:
@@ -262,7 +262,7 @@ class Request:
 
     def _time_to_release(self) -> float:
         stopped_at = self.lease.stopped_at or 0
-        return max(stopped_at + CANCEL, self._release_end()) - now()
+        return max(stopped_at + CANCEL_TIME, self._release_end()) - now()
 
     def _release_end(self) -> float:
         """Returns until when a failed release is repeated."""
@@ -270,8 +270,8 @@ class Request:
             return self.lease.latest_end
         stopped_at = self.lease.stopped_at or 0
         if self.lacks_reply:  # That request may have got a lease.
-            return stopped_at + max(CANCEL, self.settings.ttl)
-        return stopped_at + CANCEL
+            return stopped_at + max(CANCEL_TIME, self.settings.ttl)
+        return stopped_at + CANCEL_TIME
 
     def _must_cancel(self) -> bool:
         """Tells whether the server could still grant the lock to a caller that has left."""

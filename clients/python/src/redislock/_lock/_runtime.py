@@ -12,7 +12,7 @@ from .._net._client import Address
 from .._net._connection import Purpose
 from .._net._router import Router
 from .._net._sentinels import Sentinels
-from .._net._topology import MAX_REPLY_AGE
+from .._net._topology import MAX_LOOKUP_AGE
 from .._system._background import IDLE_TIME, ThreadPool, Threads
 from .._system._clock import now
 from ._listeners import Listeners
@@ -30,7 +30,7 @@ class Member(Listener, Protocol):
 M = TypeVar("M", bound=Member)
 
 
-class Line(list[M]):
+class LocalQueue(list[M]):
     """A local queue, in the order of arrival. The first callers ask the server."""
 
     has_given_up = False  # the latest of those to leave has got no lock
@@ -53,7 +53,7 @@ class Runtime(Generic[M]):
         router.on_new_master = partial(self.listeners.wake, even_refused=True)
         router.blockers.on_opening_ended = self._announce_to_next
         self.requests: set[M] = set()  # those that the server may know; any thread changes it, so loops use a copy
-        self.lines: dict[object, Line[M]] = {}
+        self.local_queues: dict[object, LocalQueue[M]] = {}
         # Both only become true, in this order. With one state, a second `close` could take the first one back.
         self.closing = False  # waits and holds end, but releases are still sent
         self.closed = False  # nothing is sent
@@ -126,7 +126,7 @@ class Runtime(Generic[M]):
             while self._is_in_use():
                 before = sentinels.searched_at
                 sentinels.refresh()
-                if now() >= before + MAX_REPLY_AGE:  # Requests may wait for this reply.
+                if now() >= before + MAX_LOOKUP_AGE:  # Requests may wait for this reply.
                     for request in self.requests.copy():
                         request.announce()
-                time.sleep(MAX_REPLY_AGE / 2)
+                time.sleep(MAX_LOOKUP_AGE / 2)

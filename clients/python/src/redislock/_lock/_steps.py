@@ -31,7 +31,7 @@ from ._runtime import Runtime
 T = TypeVar("T")
 Steps = Generator[Call | float, None, T]
 
-RELEASE_WAIT = 0.5  # how long a caller waits for a release, which then goes on in the background
+MAX_RELEASE_WAIT = 0.5  # how long a caller waits for a release, which then goes on in the background
 CLOSE_PAUSE = 0.005  # between two checks whether all requests have ended
 LARGE = 16384  # Sending more bytes can block.
 NUMBER_SIZE = 8  # the bytes that a number in a command is taken to have
@@ -114,8 +114,8 @@ def _release_wait(request: Request) -> float:
     if in_own_thread.get():  # The garbage collector has closed a generator, and other locks need this thread.
         return 0
     if request.lease.token:
-        return min(RELEASE_WAIT, request.lease.time_left())
-    return RELEASE_WAIT
+        return min(MAX_RELEASE_WAIT, request.lease.time_left())
+    return MAX_RELEASE_WAIT
 
 
 def _loss_replaces(error: BaseException | None) -> bool:
@@ -217,7 +217,7 @@ def guard(request: Request, command: Sequence[Word]) -> Steps[Any]:
 
 def close(runtime: Runtime[Request]) -> Generator[float, None, None]:
     """Yields pauses until the waits and the work of all locks have ended, or the time is up."""
-    end = now() + RELEASE_WAIT
+    end = now() + MAX_RELEASE_WAIT
     runtime.closing = True
     try:
         for request in runtime.requests.copy():

@@ -7,22 +7,24 @@ from .._errors import LockError, LockTaken, code, describe, explain, is_temporar
 from .._native import NoThread
 from .._net._blockers import BlockedCall, Blocker, Loop
 from .._net._call import Call, PatientCall
-from .._net._client import REPLY_TIMEOUT, SHORT_TIMEOUT
+from .._net._client import MAX_SILENCE, SHORT_TIMEOUT
 from .._options import milliseconds
 from .._system._clock import now
 from . import _exit_hooks
-from ._lease import LONGEST_PAUSE, POLL
+from ._lease import MAX_ERROR_PAUSE, POLL
 from ._request import Request
 from ._steps import CLOSED, Steps, check, forget_after_loss, send
 
-KEEP = 5.0  # how long the server keeps a position in the queue without a new request
+MAX_KEEP = 5.0  # how long the server keeps a position in the queue without a new request
 NO_PAUSE = 0.0
-LISTENING_PAUSE = 1.0  # between two requests while messages arrive, in case one is lost
-LAST_REPLY_WAIT = 1.0  # after the end of the wait
+MAX_PAUSE = 1.0  # between two requests while messages arrive, in case one is lost
+WAIT_GRACE = 1.0  # after the end of the wait
 LAST_REQUESTS = 2  # The grant of the first one can be too late to use, as after a blocked event loop.
-SENTINEL_WAIT = 1.5 * SHORT_TIMEOUT  # enough for one silent sentinel
+MAX_SENTINEL_WAIT = 1.5  # enough for one silent sentinel
 LOG_AFTER = 5.0  # of errors or quarantine
-LONGEST_BLOCK = 0.5  # A waiter that freezes while it blocks can get a whole lease.
+MAX_BLOCK = 0.5  # A waiter that freezes while it blocks can get a whole lease.
+BLOCK_GRACE = 1.0  # for the reply, after the end of a block
+SLOW_REPLY = 1.0  # A reply that takes longer suggests a backlog.
 
 
 class Wait:
@@ -51,11 +53,11 @@ class Wait:
         if self._request.settings.wait == 0:
             return router.end_of_try(self._begun_at)
         if self._until <= self._begun_at:  # It has ended in the local queue, so a crowd may ask at the same time.
-            return self._begun_at + router.connector.fastest_opening + REPLY_TIMEOUT
+            return self._begun_at + router.connector.fastest_opening + MAX_SILENCE
         # Even a short wait has the time to give up a silent connection, and to open another one.
-        end = max(self._until, self._begun_at + SHORT_TIMEOUT + router.connector.fastest_opening) + LAST_REPLY_WAIT
+        end = max(self._until, self._begun_at + SHORT_TIMEOUT + router.connector.fastest_opening) + WAIT_GRACE
         if self._is_early:  # The first connection needs several round trips.
-            return max(end, self._begun_at + REPLY_TIMEOUT)
+            return max(end, self._begun_at + MAX_SILENCE)
         return end
 
     @property
@@ -92,7 +94,7 @@ class Wait:
                 if request.is_granted and not request.lease.loss:  # Each `lose` ends the next sleep.
                     request.lease.lose(_exit_hooks.ENDS)  # The exit may have released it.
                 yield POLL
-        request.leave_line()
+        request.leave_local_queue()
         if runtime.closing:
             request.lease.lose(CLOSED)
         check(request)
@@ -102,7 +104,7 @@ class Wait:
         request = self._request
         if request.settings.shared or request.settings.wait == 0 or len(request.owner.listeners) > 1:
             return
-        request.join_line(self._callers_loop)
+        request.join_local_queue(self._callers_loop)
         while request.is_parked and now() < self._until and not self._runtime.closing:
             yield self._until - now()
             self._begun_at = now()
@@ -148,7 +150,7 @@ class Wait:
 
     def _block_ms(self) -> int:
         seconds = min(
-            LONGEST_BLOCK,
+            MAX_BLOCK,
             self._request.settings.ttl / 3,  # The lease counts from the request, so the block uses a part of it.
             self._runtime.router.connector.timeout / 2,  # The reply must come before the socket's timeout.
             self._until - now(),
@@ -161,7 +163,7 @@ class Wait:
         runtime = self._runtime
         length = max(1, self._block_ms())  # BLOCK 0 has no end.
         # After silence, an ordinary request must still get its reply within the wait.
-        end = min(now() + length / 1000 + SHORT_TIMEOUT, self._end - LAST_REPLY_WAIT / 2)
+        end = min(now() + length / 1000 + BLOCK_GRACE, self._end - WAIT_GRACE / 2)
         words = request.command("ACQUIRE", *request.settings.acquire_words())
         words += ["BLOCK", length, "NOTIFY", runtime.listeners.channel]
         blocked = BlockedCall(request.keys[0], words, lambda: 0 if runtime.closing else end - now(), blocker)
@@ -179,7 +181,7 @@ class Wait:
 
     def _await_sentinels(self) -> Steps[None]:
         """After a pause, the master may be deposed. If no sentinel replies, that master stays in use."""
-        end = now() + SENTINEL_WAIT
+        end = now() + MAX_SENTINEL_WAIT
         while self._runtime.router.topology.is_stale and not self._runtime.closing and now() < end:
             yield end - now()
 
@@ -188,7 +190,7 @@ class Wait:
         request = self._request
         runtime = self._runtime
         listeners = runtime.listeners
-        keep = min(KEEP, request.first_lease)  # It is the lease of a hand-over.
+        keep = min(MAX_KEEP, request.first_lease)  # It is the lease of a hand-over.
         words = request.command("ACQUIRE", *request.settings.acquire_words())
         channel = listeners.channel
         probes = not last and self._begin_probe()
@@ -215,7 +217,7 @@ class Wait:
             request.queued |= queues and bool(code(call.error))
             # The pause doubles, but only polling shows the end of a lock of SET NX.
             failed_for = 0 if code(call.error) == "WRONGTYPE" else asked - (self._failing_since or asked)
-            return max(POLL, min(failed_for, LONGEST_PAUSE) - (now() - asked))
+            return max(POLL, min(failed_for, MAX_ERROR_PAUSE) - (now() - asked))
         if call.reply:
             self._accept_grant(call)
             return NO_PAUSE
@@ -223,7 +225,7 @@ class Wait:
             raise LockTaken(f"others hold the lock {request.label}")
         if not queues:
             return NO_PAUSE
-        pause = LISTENING_PAUSE if listeners.hears(call.address, channel) else POLL
+        pause = MAX_PAUSE if listeners.hears(call.address, channel) else POLL
         return min(pause, keep / 3)
 
     def _accept_grant(self, call: Call) -> None:
@@ -257,7 +259,7 @@ class Wait:
         urgent = request.woken  # `notify_words` clears it.
         words += request.notify_words(channel)
         router = runtime.router
-        least_time = router.connector.fastest_opening + LAST_REPLY_WAIT if self._is_owed_reply else 0
+        least_time = router.connector.fastest_opening + WAIT_GRACE if self._is_owed_reply else 0
         call = PatientCall(request.keys[0], words, lambda: self._end, router.served_at, least_time=least_time)
         look = call.time_left
         call.time_left = lambda: 0 if runtime.closing else look()
@@ -286,7 +288,7 @@ class Wait:
     def _record(self, error: Exception | None, asked: float) -> None:
         if not error or code(error):  # An error of the server says more than a later silence.
             self._last_error = error
-        if now() > asked + SHORT_TIMEOUT:  # Behind a backlog, one more request could cost the position.
+        if now() > asked + SLOW_REPLY:  # Behind a backlog, one more request could cost the position.
             self._probe_at = max(self._probe_at, now() + LOG_AFTER / 2)
         if not error:
             self._failing_since = None

@@ -16,8 +16,8 @@ from ._client import Connector, time_limit
 from ._connection import IDLE_AFTER, Connection
 from ._master import Master
 
-MOST_BLOCKERS = 8  # for all masters and loops together
-REFUSED_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
+MAX_BLOCKERS = 8  # for all masters and loops together
+BLOCKER_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
 
 Loop = asyncio.AbstractEventLoop | None  # None stands for a connection that threads use
 
@@ -182,7 +182,7 @@ class Blockers:
             if task.get_loop().is_closed():
                 self._tasks.discard(task)
         self._all.add(blocker)  # This comes before the count, so that two threads cannot both get the last one.
-        return len(self._all) <= MOST_BLOCKERS
+        return len(self._all) <= MAX_BLOCKERS
 
     def _connect(self, blocker: Blocker) -> None:
         begun_at = now()
@@ -224,7 +224,7 @@ class Blockers:
             self._put_back(blocker)
 
     def _record_refusal(self, blocker: Blocker) -> None:
-        self._refused_until[blocker.master] = now() + REFUSED_PAUSE
+        self._refused_until[blocker.master] = now() + BLOCKER_PAUSE
         self._all.discard(blocker)
 
     def _end_opening(self, blocker: Blocker) -> None:

@@ -5,12 +5,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._system._attempt import Attempt
-from .._system._clock import LONGEST_SLEEP, now
-from ._client import REPLY_TIMEOUT, Address
+from .._system._clock import MAX_SLEEP, now
+from ._client import MAX_SILENCE, Address
 
 GLANCE = 0.1  # how soon a thread that waits for a socket notices that it should stop
-SHORTEST_GLANCE = 0.001
-SHORTEST_NAP = 0.25
+MIN_GLANCE = 0.001
+MIN_NAP = 0.25
 
 
 class Call:
@@ -54,7 +54,7 @@ class Call:
 
     def glance(self) -> float:
         """Returns how long a thread may wait for the socket before it checks whether the reply is still needed."""
-        return max(SHORTEST_GLANCE, min(GLANCE, self.time_left()))
+        return max(MIN_GLANCE, min(GLANCE, self.time_left()))
 
     def result(self) -> Any:
         if self.error:
@@ -87,18 +87,18 @@ class PatientCall(Call):
     def _look(self) -> float:
         left, looked_at = self._last_look
         time = now()
-        if time < looked_at + SHORTEST_GLANCE:  # The request for a free lock looks several times in a row.
+        if time < looked_at + MIN_GLANCE:  # The request for a free lock looks several times in a row.
             return left - (time - looked_at)
         if not self.sent_at and (served_at := self._served_at(self.key)) > looked_at:
-            left, looked_at = REPLY_TIMEOUT, served_at
+            left, looked_at = MAX_SILENCE, served_at
         left -= min(time - looked_at, nap(left))
-        left = max(min(left, REPLY_TIMEOUT), self._end() - time)
+        left = max(min(left, MAX_SILENCE), self._end() - time)
         self._last_look = left, time
         return left
 
 
 def nap(left: float) -> float:
     """Returns how long to sleep with this much time left. A delay can hide in a nap, so naps shorten near the end."""
-    if left <= SHORTEST_NAP:
+    if left <= MIN_NAP:
         return left
-    return max(left - REPLY_TIMEOUT, min(left / 2, LONGEST_SLEEP), SHORTEST_NAP)
+    return max(left - MAX_SILENCE, min(left / 2, MAX_SLEEP), MIN_NAP)

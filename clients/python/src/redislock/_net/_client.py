@@ -24,10 +24,10 @@ from .._system._clock import LONG_AGO, now
 HAS_ASYNCIO_TIMEOUT = sys.version_info >= (3, 11, 3)
 time_limit = importlib.import_module("asyncio" if HAS_ASYNCIO_TIMEOUT else "async_timeout").timeout
 
-REPLY_TIMEOUT = 3.0
-SHORT_TIMEOUT = 1.0  # while another connection, sentinel or node can be tried
-DEFAULT_TIMEOUT = 30.0  # for each step of an opening, if the client has no limit
-OLDEST_VERSION = 6
+MAX_SILENCE = 3.0  # of a connection that owes a reply
+SHORT_TIMEOUT = 1.0  # while another connection can be tried
+DEFAULT_CONNECT_TIMEOUT = 30.0  # for each step of an opening, if the client has no limit
+MIN_VERSION = 6
 
 # The host and the port of a server. It is empty for the address in the client's settings.
 Address = tuple[str, int] | tuple[()]
@@ -59,8 +59,8 @@ def library_of(client: object) -> ClientKind:
         cluster = getattr(sys.modules.get(f"{name}.cluster"), f"{library.title()}Cluster", ())
         if issubclass(kind, (single, cluster)):
             version = sys.modules[library].__version__
-            if int(version.partition(".")[0]) < OLDEST_VERSION:
-                raise TypeError(f"redislock needs {library}-py {OLDEST_VERSION} or newer, not {version}")
+            if int(version.partition(".")[0]) < MIN_VERSION:
+                raise TypeError(f"redislock needs {library}-py {MIN_VERSION} or newer, not {version}")
             return ClientKind(sys.modules[library], is_async=name != library, is_cluster=issubclass(kind, cluster))
     raise TypeError(f"expected a client of redis-py or valkey-py, not {kind.__name__}; tests can use MemoryLocks")
 
@@ -84,7 +84,7 @@ class Connector:
         if self.has_sentinels and not self._model.is_master:
             raise ValueError("locks need the master: use Sentinel.master_for")
         settings = self.settings_of(self._model)
-        self.timeout: float = min(settings["socket_timeout"], REPLY_TIMEOUT)
+        self.timeout: float = min(settings["socket_timeout"], MAX_SILENCE)
         self.opening_time: float = max(settings[name] for name in _TIMEOUTS)
         self.fastest_opening = 0.0  # 0 until one has succeeded
         self.errors = errors_of(self.library)
@@ -93,8 +93,8 @@ class Connector:
         """Returns all settings of a pool, changed so that a command is sent once, and nothing waits for ever."""
         settings = {name: it for name, it in dict(pool.connection_kwargs).items() if not name.startswith(_UNWANTED)}
         # A client that limits only the time to connect gets a like limit for the handshake.
-        to_connect = settings.get("socket_connect_timeout", _unset_timeout(self.library)) or DEFAULT_TIMEOUT
-        fallback = settings.get("socket_timeout") or max(to_connect, REPLY_TIMEOUT)
+        to_connect = settings.get("socket_connect_timeout", _unset_timeout(self.library)) or DEFAULT_CONNECT_TIMEOUT
+        fallback = settings.get("socket_timeout") or max(to_connect, MAX_SILENCE)
         for name in _TIMEOUTS:
             settings[name] = min(settings.get(name) or fallback, limit)
         return {**settings, "protocol": 2}
@@ -240,7 +240,7 @@ class _SyncConnection:
             raise
 
     def send_command(self, *words: object) -> None:
-        self._loop.finish(asyncio.wait_for(self._connector.send_async(self._connection, words), REPLY_TIMEOUT))
+        self._loop.finish(asyncio.wait_for(self._connector.send_async(self._connection, words), MAX_SILENCE))
 
     def can_read(self, timeout: float) -> bool:
         if not self._reading:

@@ -4,10 +4,10 @@ from typing import Any, Literal
 
 from .._system._clock import now
 from ._call import Call
-from ._client import SHORT_TIMEOUT
 
 IDLE_AFTER = 3.0  # A proxy may have forgotten a connection after this many seconds of silence.
-MOST_ASIDE = 32  # silent connections of one pool
+MAX_IDLE_SILENCE = 1.0  # for the next reply on such a connection
+MAX_ASIDE = 32  # silent connections of one pool
 
 # Each purpose has its own threads and connections, so that nothing else delays an extension.
 Purpose = Literal["request", "extension", "block"]
@@ -44,7 +44,7 @@ class Connection:
     def patience(self, call: Call, timeout: float) -> float:
         """Returns how long the reply to a call that has begun may take."""
         if self.is_on_trial(call):
-            return min(timeout, SHORT_TIMEOUT)
+            return min(timeout, MAX_IDLE_SILENCE)
         return timeout
 
     def is_on_trial(self, call: Call) -> bool:

@@ -4,7 +4,7 @@ from .._system._clock import LONG_AGO, now
 from ._call import Call
 from ._connection import Connection
 
-TROUBLE_PAUSE = 0.25  # between two searches for a master, and two replacements of a connection
+BACK_OFF = 0.25  # between two searches for a master, and two replacements of a connection
 
 
 class Health:
@@ -26,7 +26,7 @@ class Health:
             return True
         predates_refusal = connection.opened_at <= self.refused_at
         # Without the pause, a server that refuses each command would get a new connection for each.
-        return predates_refusal and now() >= connection.opened_at + TROUBLE_PAUSE
+        return predates_refusal and now() >= connection.opened_at + BACK_OFF
 
     def voids(self, connection: Connection, call: Call) -> bool:
         """Tells whether the reply comes from a replaced master, so that the call must go to the new one."""

@@ -7,12 +7,12 @@ from contextlib import suppress
 from .._errors import keeps_connection
 from .._system._clock import LONG_AGO, now
 from ._call import GLANCE, Call, nap
-from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector, time_limit
-from ._connection import MOST_ASIDE, Connection
-from ._health import TROUBLE_PAUSE, Health
-from ._loop_turns import TURNS, NoConnection
+from ._client import MAX_SILENCE, SHORT_TIMEOUT, Address, Connector, time_limit
+from ._connection import MAX_ASIDE, Connection
+from ._health import BACK_OFF, Health
+from ._loop_turns import MAX_TURNS, NoConnection
 
-LOOP_CONNECTIONS = 2 * TURNS
+MAX_LOOP_CONNECTIONS = 2 * MAX_TURNS
 
 
 class LoopPool:
@@ -98,7 +98,7 @@ class LoopPool:
 
     def set_aside(self, connection: Connection, *, ping: bool, owed: int = 1) -> None:
         """Keeps a silent connection open. The server may only be slow, and may have no room for another."""
-        if len(self.aside) >= MOST_ASIDE:
+        if len(self.aside) >= MAX_ASIDE:
             oldest_reading = next(iter(self.aside.values()))
             oldest_reading.cancel()
         connection.aside_at = now()
@@ -124,7 +124,7 @@ class LoopPool:
         """Waits briefly for a new or free connection. Then the threads get the call: they may have an open one."""
         begun_at = now()
         count = len(self.connections) - len(self.aside) + len(self._openings)
-        if count < LOOP_CONNECTIONS and begun_at >= self._refused_at + TROUBLE_PAUSE:
+        if count < MAX_LOOP_CONNECTIONS and begun_at >= self._refused_at + BACK_OFF:
             opening = self.start(self._connect())
             self._openings.add(opening)
             opening.add_done_callback(self._openings.discard)
@@ -155,14 +155,14 @@ class LoopPool:
             await self.close(self.unused.pop(0))
         if begun_at <= self._health.deposed_at:
             await self.close(connection)
-        elif now() >= begun_at + REPLY_TIMEOUT:
+        elif now() >= begun_at + MAX_SILENCE:
             await self._adopt(connection)
         else:
             await self.put_back(connection)
 
     async def _adopt(self, connection: Connection) -> None:
         """Keeps a late connection only if no other is ready. Otherwise each pause of the server would add some."""
-        is_spare = now() >= connection.aside_at or len(self.connections) > LOOP_CONNECTIONS
+        is_spare = now() >= connection.aside_at or len(self.connections) > MAX_LOOP_CONNECTIONS
         if is_spare and any(map(self._health.trusts, self.unused)):
             await self.close(connection)
         else:

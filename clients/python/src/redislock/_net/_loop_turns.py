@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import Any
 
 from .._system._clock import now
-from ._call import SHORTEST_GLANCE, Call, nap
+from ._call import MIN_GLANCE, Call, nap
 from ._pace import Pace
 
-TURNS = 8  # at a time
+MAX_TURNS = 8  # at a time
 TURN = object()  # the outcome of a call that must send itself
 
 
@@ -36,7 +36,7 @@ class Alarm:
         if left <= 0 and has_read:
             self._ring()
         elif left <= 0:
-            self._timer = asyncio.get_running_loop().call_later(SHORTEST_GLANCE, self._check, True)
+            self._timer = asyncio.get_running_loop().call_later(MIN_GLANCE, self._check, True)
         elif left < math.inf:
             self._timer = asyncio.get_running_loop().call_later(nap(left), self._check)
 
@@ -78,7 +78,7 @@ class Turns:
 
     def __init__(self) -> None:
         self.pace = Pace()
-        self._free = TURNS
+        self._free = MAX_TURNS
         self._waiters: deque[Waiter] = deque()  # empty while a turn is free
 
     def take_free(self) -> bool:
@@ -124,4 +124,4 @@ class Turns:
         return batch
 
     def _batch_size(self) -> int:
-        return self.pace.batch_size(len(self._waiters), TURNS)
+        return self.pace.batch_size(len(self._waiters), MAX_TURNS)

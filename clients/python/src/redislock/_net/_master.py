@@ -12,9 +12,9 @@ from .._system._attempt import Attempt, StillOpening
 from .._system._background import Wakeup
 from .._system._clock import now
 from ._call import Call
-from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector
+from ._client import MAX_SILENCE, SHORT_TIMEOUT, Address, Connector
 from ._connection import Purpose
-from ._health import TROUBLE_PAUSE, Health
+from ._health import BACK_OFF, Health
 from ._loop_exchange import LoopExchange
 from ._loop_pool import LoopPool
 from ._sync_exchange import SyncExchange
@@ -47,7 +47,7 @@ class Master:
         ended = Wakeup()
         # An extension soon needs a connection again, so it gets its own even if it can borrow one now.
         opening = self._open(purpose, ended.set) if purpose == "extension" else None
-        end = now() + REPLY_TIMEOUT
+        end = now() + MAX_SILENCE
         while True:
             # The refusal is read first, so that the search for a connection has the last word.
             refusal = _refusal(opening, call)
@@ -62,7 +62,7 @@ class Master:
             if now() >= end or leads_to_old_master:
                 raise StillOpening
             went_to_another_call = opening and opening.ended_at and not opening.error
-            hangs = opening and not opening.ended_at and now() >= opening.begun_at + REPLY_TIMEOUT
+            hangs = opening and not opening.ended_at and now() >= opening.begun_at + MAX_SILENCE
             if not opening or went_to_another_call or hangs:
                 opening = self._open(purpose, ended.set)
             if not call.opening or call.opening.ended_at:
@@ -101,7 +101,7 @@ class Master:
 
     def _open(self, purpose: Purpose, on_end: Callable[[], None]) -> Attempt[None]:
         # The next connection would be refused too. A server that is down, not full, is needed as soon as it is back.
-        pause = TROUBLE_PAUSE if self.is_connected else OUTAGE_PAUSE
+        pause = BACK_OFF if self.is_connected else OUTAGE_PAUSE
         return self.pool.open(purpose, on_end, pause)
 
     def _borrow(self, call: Call, refusal: Exception, *, asking: bool) -> Any:

@@ -2,10 +2,10 @@
 
 import math
 
-LARGEST_BATCH = 8
+MAX_BATCH = 8
 # With confirmed grants, each reply holds up the next. A lease counts from its request, so a batch must be quick.
 BATCH_TIME = 0.05
-SHORTEST_LEASE = 2.0  # The commands of a shorter lease travel alone, because a batch would use up too much of it.
+MIN_BATCH_LEASE = 2.0  # The commands of a shorter lease travel alone, because a batch would use up too much of it.
 DECAY = 0.9  # for each exchange. Quick replies between slow ones must not make the server look quick.
 
 
@@ -25,5 +25,5 @@ class Pace:
     def batch_size(self, waiting: int, senders: int) -> int:
         """Leaves each of the other senders its share of the waiting calls."""
         share = math.ceil(waiting / senders)
-        in_time = int(BATCH_TIME / max(self._seconds, BATCH_TIME / LARGEST_BATCH))
+        in_time = int(BATCH_TIME / max(self._seconds, BATCH_TIME / MAX_BATCH))
         return min(share, in_time)

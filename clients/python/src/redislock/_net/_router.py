@@ -8,19 +8,19 @@ from functools import partial
 from .._errors import code, is_verdict, outdates_connections, suggests_failover
 from .._native import expects_alarm, runs_handlers
 from .._system._attempt import StillOpening
-from .._system._background import THREADS, Timer
+from .._system._background import MAX_THREADS, Timer
 from .._system._clock import LONG_AGO, now
 from ._blockers import BlockedCall, Blockers
 from ._call import GLANCE, Call
-from ._client import REPLY_TIMEOUT, Address, Connector
+from ._client import MAX_SILENCE, Address, Connector
 from ._connection import Purpose
 from ._loop_turns import NoConnection
 from ._master import Master
 from ._sentinels import Sentinels
 from ._topology import Cluster, Topology
 
-CALLER_CONNECTIONS = 8  # for threads that send their own commands
-TRIES = 5  # for the redirections of a cluster, and for other connections
+MAX_CALLER_CONNECTIONS = 8  # for threads that send their own commands
+MAX_REDIRECTIONS = 5  # It counts all tries of a call, also those on other connections.
 
 
 def _topology_of(connector: Connector, depose: Callable[[Address], None]) -> Topology:
@@ -62,7 +62,7 @@ class Router:
 
     def end_of_try(self, begun_at: float) -> float:
         """Returns until when a command that nobody repeats awaits its connection and its reply."""
-        return max(begun_at + self.connector.fastest_opening, self._opens_until) + REPLY_TIMEOUT
+        return max(begun_at + self.connector.fastest_opening, self._opens_until) + MAX_SILENCE
 
     def served_at(self, key: bytes) -> float:
         """Returns the time of the last good reply from the master of the key."""
@@ -81,7 +81,7 @@ class Router:
                 self._block(call, self.connector.errors)
             return
         address = self.topology.known(call.key)
-        if address is None or len(self._callers) >= CALLER_CONNECTIONS:
+        if address is None or len(self._callers) >= MAX_CALLER_CONNECTIONS:
             return
         master = self.master(address)
         try:
@@ -119,7 +119,7 @@ class Router:
             self._block(call, (Exception,))
             return
         tries = 0
-        while tries < TRIES:
+        while tries < MAX_REDIRECTIONS:
             master = None
             asking = call.error is not None and code(call.error) == "ASK"
             try:
@@ -150,10 +150,10 @@ class Router:
         """
         address = self.topology.known(key)
         # With gevent, a signal handler can raise in this thread, and would strand the whole batch.
-        if waiting <= THREADS or address is None or self.connector.is_async or runs_handlers():
+        if waiting <= MAX_THREADS or address is None or self.connector.is_async or runs_handlers():
             return
         master = self.master(address)
-        size = master.exchange.pace.batch_size(waiting, THREADS)
+        size = master.exchange.pace.batch_size(waiting, MAX_THREADS)
         connection = master.pool.take_proven() if size > 1 else None
         if not connection:
             return
@@ -215,7 +215,7 @@ class Router:
     def _record_reply(self, call: Call, *, is_good: bool) -> None:
         # A master without replicas still answers releases, and requests for taken locks. That is no progress.
         replied_at = now()
-        is_in_outage = replied_at < self._refused_at.get(call.address, LONG_AGO) + REPLY_TIMEOUT
+        is_in_outage = replied_at < self._refused_at.get(call.address, LONG_AGO) + MAX_SILENCE
         if is_good and call.shows_progress and not is_in_outage:
             self._served_at[call.address] = replied_at
         if not self.reached:

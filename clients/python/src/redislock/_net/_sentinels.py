@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 from .._errors import is_timeout
 from .._system._attempt import Attempt, StillOpening
 from .._system._clock import LONG_AGO, now
-from ._client import REPLY_TIMEOUT, Address, Connector, PrivateLoop
-from ._health import TROUBLE_PAUSE
-from ._topology import MAX_REPLY_AGE, Topology
+from ._client import MAX_SILENCE, Address, Connector, PrivateLoop
+from ._health import BACK_OFF
+from ._topology import MAX_LOOKUP_AGE, Topology
 
 MAX_FAILURE_AGE = 10.0  # For this long after a failed search, requests do not wait for the sentinels.
 OTHERS_TIME = 0.25  # for the other sentinels after the first reply; a later reply counts in the next search
@@ -131,7 +131,7 @@ class Sentinels(Topology):
     def is_stale(self) -> bool:
         if not self._master:
             return False
-        max_age = MAX_FAILURE_AGE if self._failure else MAX_REPLY_AGE
+        max_age = MAX_FAILURE_AGE if self._failure else MAX_LOOKUP_AGE
         return now() >= self.searched_at + max_age
 
     def last(self, key: bytes) -> Address | None:
@@ -139,7 +139,7 @@ class Sentinels(Topology):
 
     def refresh(self) -> None:
         with self._mutex:
-            if now() >= self.searched_at + TROUBLE_PAUSE:
+            if now() >= self.searched_at + BACK_OFF:
                 self._update()
 
     @contextmanager
@@ -159,7 +159,7 @@ class Sentinels(Topology):
         for sentinel in self._sentinels:
             sentinel.notice_end()
         # Slow sentinels may always reply between two searches. So after a failed search, such a reply is enough.
-        fresh_from = max(self.searched_at, begun - MAX_REPLY_AGE) if self._failure else begun
+        fresh_from = max(self.searched_at, begun - MAX_LOOKUP_AGE) if self._failure else begun
         asked = [sentinel for sentinel in self._sentinels if not sentinel.query]
         for sentinel in asked:
             self._begin_query(sentinel)
@@ -170,7 +170,7 @@ class Sentinels(Topology):
         def has_master() -> bool:
             return any(isinstance(it.view.master, tuple) and it.view.at >= begun for it in self._sentinels)
 
-        self._wait(begun + REPLY_TIMEOUT, lambda: has_reply() or not any(it.query for it in self._sentinels))
+        self._wait(begun + MAX_SILENCE, lambda: has_reply() or not any(it.query for it in self._sentinels))
         if not has_reply():
             raise self._reason_for_no_reply()
         due = now() + OTHERS_TIME

@@ -9,7 +9,7 @@ from .._system._clock import now
 from ._call import GLANCE
 from ._client import Address
 from ._connection import Connection
-from ._health import TROUBLE_PAUSE
+from ._health import BACK_OFF
 from ._router import Router
 
 REFUSED_PAUSE = 10.0  # before the next connection, after an error that will not pass by itself
@@ -120,7 +120,7 @@ class Subscription:
         plain = self._listeners.channel
         glance = SHARD_GLANCE if self._router.connector.is_cluster else GLANCE
         if not self._connection:
-            self._connect_at = now() + TROUBLE_PAUSE
+            self._connect_at = now() + BACK_OFF
             self._connection = self._connect()
         # A repeated SUBSCRIBE finds a dead connection, and needs no permission for PING.
         self._command(b"subscribe", plain)

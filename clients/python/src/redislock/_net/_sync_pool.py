@@ -9,11 +9,11 @@ from functools import partial
 from .._errors import keeps_connection
 from .._native import unpatched
 from .._system._attempt import Attempt
-from .._system._background import THREADS
+from .._system._background import MAX_THREADS
 from .._system._clock import now
 from ._call import Call
-from ._client import REPLY_TIMEOUT, Address, Connector
-from ._connection import MOST_ASIDE, Connection, Purpose
+from ._client import MAX_SILENCE, Address, Connector
+from ._connection import MAX_ASIDE, Connection, Purpose
 from ._health import Health
 
 JUST_USED = 0.005  # A connection that has just worked needs no check, which would cost three system calls.
@@ -118,9 +118,9 @@ class SyncPool:
                 return opening
         openings = [opening for opening in self._openings[purpose] if not opening.ended_at]
         if openings:
-            is_crowded = len(openings) >= THREADS or now() >= openings[0].begun_at + REPLY_TIMEOUT
+            is_crowded = len(openings) >= MAX_THREADS or now() >= openings[0].begun_at + MAX_SILENCE
             latest = openings[-1]
-            is_promising = latest.begun_at > max(now() - REPLY_TIMEOUT, self._health.deposed_at)
+            is_promising = latest.begun_at > max(now() - MAX_SILENCE, self._health.deposed_at)
             if is_crowded and is_promising:
                 return latest
         opening = Attempt(partial(self._connect, purpose), on_end)
@@ -134,7 +134,7 @@ class SyncPool:
         self._close_unused(self._unused[purpose], lambda other: other.is_idle)  # Else they would pile up.
         if begun_at <= self._health.deposed_at:
             self.close(connection)
-        elif now() >= begun_at + REPLY_TIMEOUT:
+        elif now() >= begun_at + MAX_SILENCE:
             self._adopt(connection)
         else:
             self.put_back(connection)
@@ -174,7 +174,7 @@ class SyncPool:
 
     def set_aside(self, connection: Connection, owed: int = 1) -> None:
         """Keeps a silent connection open. The server may only be slow, and may have no room for another."""
-        if self._health.outdates(connection) or len(self._aside) >= MOST_ASIDE:
+        if self._health.outdates(connection) or len(self._aside) >= MAX_ASIDE:
             self.close(connection)
         else:
             connection.aside_at = now()

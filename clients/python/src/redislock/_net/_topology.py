@@ -11,12 +11,13 @@ from .._errors import is_timeout
 from .._system._attempt import Attempt, StillOpening
 from .._system._background import Wakeup
 from .._system._clock import LONG_AGO, now
-from ._client import REPLY_TIMEOUT, SHORT_TIMEOUT, Address, Connector
-from ._health import TROUBLE_PAUSE
+from ._client import MAX_SILENCE, Address, Connector
+from ._health import BACK_OFF
 
 SLOTS = 16384
-LONGEST_TAG = 200  # A longer hash tag is replaced, so that the name of a channel stays short.
-MAX_REPLY_AGE = 1.0  # of a sentinel or a node
+MAX_TAG = 200  # A longer hash tag is replaced, so that the name of a channel stays short.
+MAX_LOOKUP_AGE = 1.0  # of the reply of a sentinel or a node
+MAX_LOOKUP_SILENCE = 1.0  # before the next node is asked too
 
 
 class Topology:
@@ -66,7 +67,7 @@ class Topology:
                 return address
             if now() >= self._next_search:
                 self._update()
-                self._next_search = now() + TROUBLE_PAUSE
+                self._next_search = now() + BACK_OFF
             if self._failure:
                 raise self._failure.with_traceback(None)  # Otherwise the traceback would grow with each raise.
             address = self.last(key)
@@ -119,7 +120,7 @@ class Cluster(Topology):
         after_brace = key.partition(b"{")[2]
         inner, closing_brace, _ = after_brace.partition(b"}")
         tag = inner if inner and closing_brace else key  # the part that the server hashes
-        fits_in_braces = 0 < len(tag) <= LONGEST_TAG and b"}" not in tag
+        fits_in_braces = 0 < len(tag) <= MAX_TAG and b"}" not in tag
         if not fits_in_braces:
             tag = _number_in(self._slot(key))
         return b"{%b}" % tag
@@ -156,7 +157,7 @@ class Cluster(Topology):
         for server in servers:
             asked[server] = self._query(server)
             is_last = len(asked) == len(servers)
-            end = now() + (REPLY_TIMEOUT if len(servers) == 1 else SHORT_TIMEOUT)
+            end = now() + (MAX_SILENCE if len(servers) == 1 else MAX_LOOKUP_SILENCE)
             while True:
                 ended = {other: query for other, query in asked.items() if query.ended_at}
                 for other, query in ended.items():
@@ -179,7 +180,7 @@ class Cluster(Topology):
         query = self._queries.get(server)
         if query:
             ended_at = query.ended_at
-            if not ended_at or now() < ended_at + MAX_REPLY_AGE:
+            if not ended_at or now() < ended_at + MAX_LOOKUP_AGE:
                 return query
         query = Attempt(partial(self._ask, server), self._replied.set)
         self._queries[server] = query

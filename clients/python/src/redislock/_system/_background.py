@@ -14,9 +14,9 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from .._native import NoThread, start_thread
-from ._clock import LONGEST_SLEEP, now
+from ._clock import MAX_SLEEP, now
 
-THREADS = 8  # of one pool
+MAX_THREADS = 8  # of one pool
 IDLE_TIME = 3.0  # after which a thread ends
 RETRY_PAUSE = 0.05  # before the timer repeats a job that could start no thread
 SPARE_TIMES = 64  # So many cancelled times are never worth a new heap.
@@ -89,7 +89,7 @@ class ThreadPool:
         self._urgent: deque[Job] = deque()
         self._jobs: deque[Job] = deque()
         self._sleepers: list[Wakeup] = []
-        self._threads = Threads(THREADS, self._serve, self._has_jobs)
+        self._threads = Threads(MAX_THREADS, self._serve, self._has_jobs)
         self._closed = False
 
     def submit(self, job: Job, *, urgent: bool = True) -> None:
@@ -212,7 +212,7 @@ class Timer:
 
     def _sleep(self) -> None:
         next_time = self._times[0][0] if self._times else math.inf
-        self._alarm = min(next_time, now() + LONGEST_SLEEP)
+        self._alarm = min(next_time, now() + MAX_SLEEP)
         # `plan` adds its time and then reads the alarm. The order here is the opposite, so one of the two notices.
         if not self._planned:
             self._wakeup.wait(self._alarm - now())

@@ -5,7 +5,7 @@ import sys
 import time
 
 # Timers stop while the machine is suspended, so no sleep lasts longer than this before the clock is read again.
-LONGEST_SLEEP = 1.0
+MAX_SLEEP = 1.0
 # A local queue can have thousands of callers. But a thread must wake up to get an exception that another one has set.
 PARKED_SLEEP = 3.0
 

@@ -11,12 +11,12 @@ import org.jspecify.annotations.Nullable;
  * so nobody waits for one, and their failures say nothing about the master.
  */
 final class Blockers implements Pool.Events {
-    static final int MAX_CONNECTIONS = 8;
+    static final int MAX_BLOCKERS = 8;
 
     /** A reply may arrive this long after the end of a block. */
-    private static final int GRACE_MS = 1000;
+    private static final int BLOCK_GRACE_MS = 1000;
     /** The pause after a connection that did not open, as at maxclients. */
-    private static final int REFUSED_MS = 5000;
+    private static final int BLOCKER_PAUSE_MS = 5000;
 
     /** Limits the connections of one Locks, over all its masters. */
     static final class Quota {
@@ -24,7 +24,7 @@ final class Blockers implements Pool.Events {
 
         private boolean hasRoom() {
             connections.removeIf(Connection::isClosed);
-            return connections.size() < MAX_CONNECTIONS;
+            return connections.size() < MAX_BLOCKERS;
         }
     }
 
@@ -65,7 +65,7 @@ final class Blockers implements Pool.Events {
         Connection connection = pool.anyFree();
         if (connection == null) return false;
         var silence = loop.new ReplyTimer(connection::setAside);
-        silence.set(Loop.now() + blockMs + GRACE_MS);
+        silence.set(Loop.now() + blockMs + BLOCK_GRACE_MS);
         connection.send(request, reply -> {
             silence.set(Loop.NEVER);
             then.accept(connection, reply);
@@ -84,7 +84,7 @@ final class Blockers implements Pool.Events {
 
     private double nextOpening() {
         if (newest == null || !newest.isClosed()) return 0;
-        int pauseMs = newest.hasOpened() ? Master.BACK_OFF_MS : REFUSED_MS;
+        int pauseMs = newest.hasOpened() ? Master.BACK_OFF_MS : BLOCKER_PAUSE_MS;
         return newest.since + pauseMs;
     }
 }

@@ -45,7 +45,7 @@ final class ClientTopology implements Topology {
         else then.accept(Reply.OK);
         if (!isResting) return;
         isResting = false;
-        patience.set(Loop.now() + SentinelTopology.PATIENCE_MS);
+        patience.set(Loop.now() + SentinelTopology.MAX_SENTINEL_WAIT_MS);
         look();
     }
 
@@ -83,7 +83,7 @@ final class ClientTopology implements Topology {
         Sentinel asked = sentinel;
         if (asked == null || router.isClosed()) return;
         asked.send(List.of("SENTINEL", "MASTERS"), reply -> {
-            timer.set(Loop.now() + SentinelTopology.PAUSE_MS);
+            timer.set(Loop.now() + SentinelTopology.LOOKUP_PAUSE_MS);
             if (reply.value() instanceof List<?> masters) {
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters) {

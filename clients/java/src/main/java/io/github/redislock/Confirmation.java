@@ -9,11 +9,11 @@ import java.util.regex.Pattern;
  */
 final class Confirmation {
     /** An operator can change the setting while the server runs, so an answer holds only for this long. */
-    private static final int VALID_MS = 60_000;
+    private static final int MAX_INFO_AGE_MS = 60_000;
     /** The pause after a question without a reply. */
-    private static final int RETRY_MS = 3000;
+    private static final int INFO_PAUSE_MS = 3000;
     /** A backlog needs a fresh answer, because a replica can fail at any time. */
-    private static final int VALID_IN_BACKLOG_MS = 3000;
+    private static final int MAX_INFO_AGE_IN_BACKLOG_MS = 3000;
 
     private static final Connection.Operation QUESTION = Connection.command(List.of("INFO", "redislock"));
     private static final Pattern ON = Pattern.compile("^redislock_one_holder:(?!off\\b)", Pattern.MULTILINE);
@@ -37,7 +37,7 @@ final class Confirmation {
     void askIfDue(Connection connection, boolean isBacklog) {
         boolean isDue = Loop.now() >= dueAt || (isBacklog && Loop.now() >= dueInBacklogAt);
         if (!connection.hasOpened() || !isDue) return;
-        dueAt = Loop.now() + VALID_MS;
+        dueAt = Loop.now() + MAX_INFO_AGE_MS;
         dueInBacklogAt = Loop.NEVER;
         connection.sendUncounted(QUESTION, this::onReply);
     }
@@ -47,12 +47,12 @@ final class Confirmation {
             String info = String.valueOf(reply.value());
             isOn = ON.matcher(info).find();
             lacksReplica = info.contains(ONE_REPLICA);
-            if (isOn) dueInBacklogAt = Loop.now() + VALID_IN_BACKLOG_MS;
+            if (isOn) dueInBacklogAt = Loop.now() + MAX_INFO_AGE_IN_BACKLOG_MS;
         } else if (reply.is("NOPERM")) {
             // Each denial would be one more entry in the server's ACL log.
             dueAt = Loop.NEVER;
         } else if (!reply.isRefusal()) {
-            dueAt = Loop.now() + RETRY_MS;
+            dueAt = Loop.now() + INFO_PAUSE_MS;
         }
     }
 }

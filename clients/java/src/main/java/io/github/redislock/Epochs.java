@@ -13,12 +13,12 @@ import org.jspecify.annotations.Nullable;
  */
 final class Epochs {
     /** After the first reply, a lookup awaits the others for this long. A later reply counts in the next lookup. */
-    private static final int OTHERS_MS = 250;
+    private static final int OTHERS_TIME_MS = 250;
     /**
      * A view counts for this long after its sentinel has stopped answering. There is a limit, because an operator can
      * reset the epochs.
      */
-    private static final int STANDS_MS = 10_000;
+    private static final int STANDS_TIME_MS = 10_000;
     /** The epoch of a sentinel that does not tell it. */
     private static final long NO_EPOCH = -1;
 
@@ -72,7 +72,7 @@ final class Epochs {
     private void ask(View view) {
         view.isAsked = true;
         view.due = Loop.NEVER;
-        view.expiry = Math.min(view.expiry, Loop.now() + STANDS_MS);
+        view.expiry = Math.min(view.expiry, Loop.now() + STANDS_TIME_MS);
         view.sentinel.send(List.of("SENTINEL", "MASTER", name), fields -> {
             if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, fields, fields);
             else view.sentinel.askForMaster(name, address -> onEnd(view, fields, address));
@@ -122,7 +122,7 @@ final class Epochs {
                 if (!failure.isTimeout()) failure = reply;
             } else if (!hasAddress) {
                 hasAddress = true;
-                double due = Loop.now() + OTHERS_MS;
+                double due = Loop.now() + OTHERS_TIME_MS;
                 for (View view : asked) view.due = due;
                 others.set(due);
             }

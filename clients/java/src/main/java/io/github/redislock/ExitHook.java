@@ -11,7 +11,7 @@ final class ExitHook {
     /** The lease while the process shuts down. */
     private static final int LAST_TTL_MS = 2000;
     /** The JVM waits for this long for a server that does not reply. */
-    private static final int PATIENCE_MS = 2000;
+    private static final int EXIT_TIME_MS = 2000;
 
     private final Waits waits;
     private final Thread thread = new Thread(null, this::run, "redis-lock-shutdown", 0, false);
@@ -34,7 +34,7 @@ final class ExitHook {
         waits.dismiss("the JVM shuts down");
         var done = new CompletableFuture<@Nullable Void>();
         loop.run(() -> shortenLeases(done));
-        Loop.await(done, PATIENCE_MS);
+        Loop.await(done, EXIT_TIME_MS);
         loop.run(this::logUnfinishedReleases);
         loop.flushLog();
     }

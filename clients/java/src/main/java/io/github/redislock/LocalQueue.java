@@ -12,12 +12,12 @@ import java.util.Set;
  * the server's queue repeats its request once a second, so thousands of them would be most of the server's work.
  */
 final class LocalQueue {
-    static final int WIDTH = 64;
+    static final int MAX_POSITIONS = 64;
 
     private record Name(List<String> keys, int width) {
         /** One round trip must be able to fill a large limit. */
         Name(Request request) {
-            this(request.keys, Math.max(WIDTH, request.options.limit));
+            this(request.keys, Math.max(MAX_POSITIONS, request.options.limit));
         }
     }
 

@@ -16,13 +16,13 @@ final class Owner {
     private static final String PROCESS =
             cut(host()) + ":" + ProcessHandle.current().pid() + ":";
     /** Starts at random, because two containers can have the same host name and process ID. */
-    private static final AtomicLong NEXT = new AtomicLong(new SecureRandom().nextLong());
+    private static final AtomicLong NEXT_NUMBER = new AtomicLong(new SecureRandom().nextLong());
 
     /**
      * Limits the keys of an owner, because each notification makes all of the owner's locks ask the server, and because
      * lost keys stay in the set.
      */
-    private static final int MAX_KEYS = 128;
+    private static final int MAX_LOCKS_OF_OWNER = 128;
 
     final String name;
     /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
@@ -40,11 +40,11 @@ final class Owner {
     }
 
     private boolean canTake(List<String> further) {
-        return keys.size() < MAX_KEYS && Collections.disjoint(keys, further);
+        return keys.size() < MAX_LOCKS_OF_OWNER && Collections.disjoint(keys, further);
     }
 
     static String uniqueName(String name) {
-        return PROCESS + cut(name) + ":" + HexFormat.of().toHexDigits(NEXT.incrementAndGet());
+        return PROCESS + cut(name) + ":" + HexFormat.of().toHexDigits(NEXT_NUMBER.incrementAndGet());
     }
 
     /** Notifications return the name as text, so it must survive UTF-8. */

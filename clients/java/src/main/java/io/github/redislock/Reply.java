@@ -24,7 +24,7 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
             Set.of("NOREPLICAS", "READONLY", "UNBLOCKED", "MASTERDOWN", "CLUSTERDOWN");
 
     /** These errors end by themselves. WRONGTYPE does so if SET NX holds the key. */
-    private static final Set<String> PASSING =
+    private static final Set<String> TEMPORARY =
             Set.of("MOVED", "ASK", "LOADING", "TRYAGAIN", "BUSY", "QUARANTINE", "WRONGTYPE");
 
     private static final Pattern TOO_LONG =
@@ -112,8 +112,8 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return isRefusal() && OUTDATED.contains(code());
     }
 
-    boolean isPassingRefusal() {
-        return isOutdated() || (isRefusal() && PASSING.contains(code()));
+    boolean isTemporaryRefusal() {
+        return isOutdated() || (isRefusal() && TEMPORARY.contains(code()));
     }
 
     /** Returns the limit that the server names when it refuses a lease as too long, or else Long.MAX_VALUE. */

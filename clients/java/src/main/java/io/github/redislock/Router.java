@@ -60,7 +60,7 @@ final class Router {
 
     /** Whether a repeated request may succeed. Before the first reply, only a timeout says nothing of the address. */
     boolean isTemporary(Reply reply) {
-        if (reply.isRefusal()) return reply.isPassingRefusal();
+        if (reply.isRefusal()) return reply.isTemporaryRefusal();
         boolean addressMayBeRight = hasReached || reply.isTimeout();
         return addressMayBeRight && !isClosed();
     }
@@ -144,7 +144,7 @@ final class Router {
             for (Master master : masters.values()) master.close(Reply.failure(CLOSED));
             done.complete(true);
         });
-        Loop.await(done, Request.RELEASE_MS);
+        Loop.await(done, Request.MAX_RELEASE_WAIT_MS);
         driver.close();
         loop.flushLog();
     }

@@ -7,7 +7,7 @@ import java.util.Map;
 /** Logs an error once, however often it repeats. It lives in the loop. */
 final class Warnings {
     /** An error that has stayed away for this long counts as new. */
-    private static final int QUIET_MS = 10_000;
+    private static final int WARNING_PAUSE_MS = 10_000;
 
     private final Loop loop;
     /** The latest time of each error, with the oldest first. */
@@ -29,7 +29,7 @@ final class Warnings {
         Iterator<Double> times = seenAt.values().iterator();
         while (times.hasNext()) {
             double time = times.next();
-            if (time + QUIET_MS >= Loop.now()) return;
+            if (time + WARNING_PAUSE_MS >= Loop.now()) return;
             times.remove();
         }
     }

@@ -128,7 +128,7 @@ class ConnectionsTest extends Scene {
     @Test
     void aRequestWithoutAWaitGetsTheTimeThatOpeningsHaveTaken() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
-        proxy.openingMs = Connection.SILENCE_MS + 1000;
+        proxy.openingMs = Connection.MAX_SILENCE_MS + 1000;
         Locks remote = behind(proxy);
         awaitRest(server);
         proxy.fallsSilentAt.set("LOCK.ACQUIRE");
@@ -313,7 +313,7 @@ class ConnectionsTest extends Scene {
     void aSentinelAndANodeMayOpenSlowly() throws Exception {
         Proxy sentinel = closeLater(new Proxy(closeLater(Server.sentinel(server)).port));
         Proxy node = closeLater(new Proxy(masterOfAllSlots(Server.freePort()).port));
-        sentinel.openingMs = Connection.SILENCE_MS + 1000;
+        sentinel.openingMs = Connection.MAX_SILENCE_MS + 1000;
         node.openingMs = sentinel.openingMs;
         var cluster = new Task<>(() -> Locks.connectCluster(node.uri()));
         Locks named = closeLater(Locks.connect(sentinel.uri().replace("redis:", "redis-sentinel:") + "#main"));

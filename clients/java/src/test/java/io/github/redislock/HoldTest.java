@@ -293,12 +293,12 @@ class HoldTest extends Scene {
             waits.add(locks.acquireAsync("k")
                     .thenCompose(hold -> hold.closeAsync().thenApply(done -> hold.token())));
         }
-        server.expectWaiters("k", LocalQueue.WIDTH);
+        server.expectWaiters("k", LocalQueue.MAX_POSITIONS);
         assertThrows(LockTakenException.class, () -> locks.acquire("k", DEFAULTS.withWait(Duration.ofMillis(300))));
-        assertEquals((long) LocalQueue.WIDTH, server.info("k", "waiters"));
+        assertEquals((long) LocalQueue.MAX_POSITIONS, server.info("k", "waiters"));
         try (Hold outer = locks.acquire("outer")) {
             var nested = outer.acquireAsync(List.of("k"), DEFAULTS);
-            server.expectWaiters("k", LocalQueue.WIDTH + 1);
+            server.expectWaiters("k", LocalQueue.MAX_POSITIONS + 1);
             nested.cancel(false);
         }
         free("k");

@@ -31,7 +31,7 @@ import org.slf4j.LoggerFactory;
  * <p>The keys are those of ShedLock's Redis providers, so programs with either provider exclude each other.
  */
 public final class FencedLockProvider implements ExtensibleLockProvider {
-    private static final Duration SHORTEST_LEASE = Duration.ofMillis(10);
+    private static final Duration MIN_TTL = Duration.ofMillis(10);
     /** Replaces a lockAtMostFor that is shorter than the round trip. */
     private static final Duration SLOW_LEASE = Duration.ofSeconds(1);
 
@@ -102,7 +102,7 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
     /** A request ends with a loss only if its grant came after the end of its lease. A longer lease can mend that. */
     private SimpleLock acquire(LockConfiguration job) throws InterruptedException {
         try {
-            return acquire(job, SHORTEST_LEASE);
+            return acquire(job, MIN_TTL);
         } catch (LockLostException late) {
             return acquire(job, SLOW_LEASE);
         }

@@ -23,7 +23,7 @@ import org.springframework.scheduling.TaskScheduler;
 abstract class Registry {
     static final Duration DEFAULT_EXPIRY = Duration.ofSeconds(60);
     /** A renewed lock whose expiry time is at least this long uses the ttl of the options. */
-    private static final Duration LONGEST_TTL = Duration.ofSeconds(30);
+    private static final Duration MAX_EXPIRY_AS_TTL = Duration.ofSeconds(30);
 
     private final Locks locks;
     private final String prefix;
@@ -93,7 +93,7 @@ abstract class Registry {
 
     private LockOptions optionsFor(Duration ttl) {
         if (!renews) return options.withFixedLease(ttl);
-        return ttl.compareTo(LONGEST_TTL) < 0 ? options.withTtl(ttl) : options;
+        return ttl.compareTo(MAX_EXPIRY_AS_TTL) < 0 ? options.withTtl(ttl) : options;
     }
 
     private <E extends Exception> boolean enter(String key, Duration ttl, Attempt<E> attempt) throws E {

@@ -13,12 +13,16 @@ import (
 const (
 	// maxSilence is how long a command may go without a reply before it is repeated on another connection.
 	maxSilence = time.Second
-	// maxSilenceAfterPause replaces maxSilence after an idle time, in which a proxy may have forgotten the connections.
-	maxSilenceAfterPause = 250 * time.Millisecond
+	// idleAfter is the time without a reply after which a proxy may have forgotten a connection.
+	idleAfter = 3 * time.Second
+	// maxIdleSilence replaces maxSilence after such an idle time.
+	maxIdleSilence = 250 * time.Millisecond
 	// pingTimeout is how long an idle connection has to prove that it works.
 	pingTimeout = 500 * time.Millisecond
-	// busyTimeout is how long a release waits for a busy connection. It leaves time to open one within releaseTimeout.
+	// busyTimeout is how long a release waits for a busy connection. It leaves time to open one within maxReleaseWait.
 	busyTimeout = 350 * time.Millisecond
+	// defaultConnectTimeout is the DialTimeout of go-redis, if the user has set none.
+	defaultConnectTimeout = 5 * time.Second
 )
 
 // start calls send at its turn in the background, because nothing but a timeout interrupts go-redis. If the connection
@@ -42,7 +46,7 @@ func (ro *router) start(ctx context.Context, t *turn, key string, send func() lo
 		replies <- reply
 	}
 	repeat := func() {
-		silentSince := ro.now().add(-maxSilenceAfterPause / 2)
+		silentSince := ro.now().add(-maxIdleSilence / 2)
 		ro.lookForMasters()
 		mayRepeat := ro.makeRoom(key)
 		// The pool serves in order. So if a later command gets a reply, even a full pool has a better connection.
@@ -79,14 +83,14 @@ func (ro *router) mustOpen(key string) bool {
 // allowedSilence returns how long the next command may go without a reply.
 func (ro *router) allowedSilence() time.Duration {
 	if ro.reached() {
-		if ro.now() < instant(ro.lastReply.Load()).add(quiet) {
+		if ro.now() < instant(ro.lastReply.Load()).add(idleAfter) {
 			return maxSilence
 		}
-		return maxSilenceAfterPause
+		return maxIdleSilence
 	}
 	if client, ok := ro.redis.(*redis.Client); ok && client.PoolStats().IdleConns > 0 {
 		if isFull(client) {
-			return maxSilenceAfterPause // Nobody knows how long these connections have been idle.
+			return maxIdleSilence // Nobody knows how long these connections have been idle.
 		}
 		return maxSilence // The program has already connected for its own commands.
 	}
@@ -97,14 +101,14 @@ func (ro *router) allowedSilence() time.Duration {
 // ReadTimeout would free them, which can be longer than tryTimeout.
 func (ro *router) mayBeForgotten(key string) bool {
 	client := ro.knownClientOf(key)
-	return client != nil && isFull(client) && ro.allowedSilence() == maxSilenceAfterPause
+	return client != nil && isFull(client) && ro.allowedSilence() == maxIdleSilence
 }
 
 // timeToConnect returns how long a request may take even if its wait is shorter. Until the first reply, all requests
 // share one DialTimeout. Later, only the fastest opening counts, because a pause of the server can stretch any other.
 func (ro *router) timeToConnect() time.Duration {
 	if ro.reached() {
-		return time.Duration(ro.fastestOpening.Load()) + askTimeout
+		return time.Duration(ro.fastestOpening.Load()) + waitGrace
 	}
 	var timeout time.Duration
 	switch client := ro.redis.(type) {
@@ -115,7 +119,7 @@ func (ro *router) timeToConnect() time.Duration {
 	case *failover:
 		timeout = client.options.DialTimeout
 	}
-	timeout = cmp.Or(timeout, 5*time.Second) // the default of go-redis
+	timeout = cmp.Or(timeout, defaultConnectTimeout)
 	ro.firstRequest.CompareAndSwap(0, int64(ro.now()))
 	return timeout - time.Duration(ro.now()-instant(ro.firstRequest.Load()))
 }
@@ -128,10 +132,10 @@ func (ro *router) endOfIdleCheck(at instant) instant {
 		ro.nextRequest.CompareAndSwap(earlier, int64(at))
 	}
 	woken := instant(ro.nextRequest.Load())
-	if lastReply == 0 || woken < instant(lastReply).add(quiet) {
+	if lastReply == 0 || woken < instant(lastReply).add(idleAfter) {
 		return 0
 	}
-	return woken.add(maxSilenceAfterPause + pingTimeout)
+	return woken.add(maxIdleSilence + pingTimeout)
 }
 
 // makeRoom sets aside the idle connections of the user's pool that do not reply. It reports whether the pool has room

@@ -14,10 +14,10 @@ use std::time::Duration;
 /// A waiter that freezes while it blocks gets its whole lease, so the block is short.
 const MAX_BLOCK: Duration = Duration::from_millis(500);
 /// How long the reply may take after the block. A confirmed grant can wait a second for a replica.
-const OVERTIME: Duration = Duration::from_secs(1);
+const BLOCK_GRACE: Duration = Duration::from_secs(1);
 
 /// An open connection, which is reserved for one request.
-pub(crate) struct Block {
+pub(crate) struct BlockedRequest {
     master: Arc<Master>,
     blocker: Arc<Blocker>,
     connection: Arc<Connection>,
@@ -25,7 +25,7 @@ pub(crate) struct Block {
     may_be_blocked: bool,
 }
 
-impl Block {
+impl BlockedRequest {
     /// Waits until a connection is open. Returns `None` if the waiter can have none.
     pub async fn reserve(master: &Arc<Master>) -> Option<Self> {
         let blocker = master.blockers.take(&master.endpoint)?;
@@ -56,7 +56,7 @@ impl Block {
         acquire.arg(channel.as_ref().map(|channel| ("NOTIFY", channel)));
         self.may_be_blocked = true;
         let asked = BootTime::now();
-        let reply = self.connection.call(&acquire, time + OVERTIME).await;
+        let reply = self.connection.call(&acquire, time + BLOCK_GRACE).await;
         self.may_be_blocked = reply.as_ref().is_err_and(|error| error.code().is_none());
         if self.may_be_blocked {
             // A proxy that has forgotten this connection has probably forgotten the others too.
@@ -69,7 +69,7 @@ impl Block {
 }
 
 /// The request of the next waiter must not wait behind one that was given up.
-impl Drop for Block {
+impl Drop for BlockedRequest {
     fn drop(&mut self) {
         if self.may_be_blocked {
             self.master.blockers.remove(&self.blocker);
