@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `parts/`   | for each part of the protocol, a search that breaks a promise without it |
-//! | `page`     | compares some of these sequences with `docs/PROTOCOL.md` |
+//! | `page`     | compares some of these sequences with `sequences.txt` |
 //! | `searches` | searches with all parts, which find nothing |
 //! | `wide`     | some of these searches with shorter openings |
 //! | `setups`   | the openings and assertions that these searches share |

@@ -1,4 +1,5 @@
-//! The sequences that `docs/PROTOCOL.md` quotes are those that the model finds.
+//! The sequences in `sequences.txt`, to which `docs/PROTOCOL.md` links, are those that the model
+//! finds.
 //!
 //! The tests in `parts/` call [`assert_quoted`], so that no search runs twice. If the model finds
 //! another sequence, copy it from the failure into the page, and check the words around it.
@@ -6,7 +7,7 @@
 use crate::failover::model::{Part, Setup, search};
 use std::fs;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/PROTOCOL.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failover/sequences.txt");
 
 /// The parts that the page leaves out, in the order of its quotations.
 const QUOTED: [Part; 9] = [
@@ -26,11 +27,11 @@ const HELD: &str = "M grants to Alice\nR1 stores Alice's hold\nM replies to Alic
 
 const SERVERS: [&str; 3] = ["M", "R1", "R2"];
 
-/// Returns the numbered list of each quotation, without emphasis. The list follows a label in
-/// italics that ends with a colon.
+/// Returns the numbered list of each quotation, without emphasis. The list follows a label
+/// that ends with a colon.
 fn quotations() -> Vec<String> {
     let page = fs::read_to_string(PAGE).expect("the page exists");
-    let lists = page.split(":*\n\n").skip(1).filter_map(|rest| rest.split("\n\n").next());
+    let lists = page.split(":\n\n").skip(1).filter_map(|rest| rest.split("\n\n").next());
     lists.map(|list| list.trim_end().replace("**", "")).collect()
 }
 
@@ -58,7 +59,7 @@ pub fn assert_quoted(part: Part, setup: Setup) {
     println!("without {part:?}: {}:\n{found}", failure.harm);
     assert_eq!(failure.harm, "two holders");
     let index = QUOTED.iter().position(|it| *it == part).expect("QUOTED lists the part");
-    assert_eq!(quotations().get(index), Some(&found), "docs/PROTOCOL.md, without {part:?}");
+    assert_eq!(quotations().get(index), Some(&found), "sequences.txt, without {part:?}");
 }
 
 #[test]
