@@ -1,6 +1,12 @@
 <?php
 
 // Laravel's Redis cache, with the locks of redis-lock. It needs Locks.php.
+//
+// Limits:
+// - No lease may exceed `redislock.max-ttl-ms`, so lower `$foreverSeconds` if your limit is lower. The scheduler's
+//   `withoutOverlapping` asks for 24 hours, unless you pass it fewer minutes.
+// - If the key still holds a lock of Laravel's own store, `get` and `block` throw.
+// - A forked child can release its parent's lock.
 
 declare(strict_types=1);
 

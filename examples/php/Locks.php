@@ -1,6 +1,16 @@
 <?php
 
 // Locks of redis-lock for phpredis and Predis, on one server or in a cluster. Copy this file into your project.
+//
+// Limits:
+// - One request waits for at most 50 s, so a read timeout of 60 s suits every wait. If your client's timeout is lower,
+//   keep your waits below it.
+// - A wait of over 50 s joins the end of the queue again every 50 s, also in the stores for Symfony and Laravel.
+// - `guard` adds the prefix only to its command's first key. Pass further keys through `Hold::prefixed`.
+// - `hold` releases the lock only in the process that has acquired it.
+// - In a cluster, phpredis throws during and just after the move of a slot.
+// - With a cluster or Sentinel, Predis can repeat a guarded write.
+// - If a server closes an idle connection of Predis, the next `hold` or `guard` fails.
 
 declare(strict_types=1);
 

@@ -1,6 +1,12 @@
 <?php
 
 // A store for Symfony Lock. It needs Locks.php.
+//
+// Limits:
+// - Each lock first gets a lease of 300 s. If `redislock.max-ttl-ms` is lower, pass the store an `initialTtl`.
+// - The store does not work inside a `CombinedStore`.
+// - If the key still holds a lock of Symfony's own `RedisStore`, `acquire` throws.
+// - A forked child can release its parent's lock.
 
 declare(strict_types=1);
 

@@ -4,6 +4,12 @@ require "securerandom"
 require "socket"
 
 # Locks of redis-lock for redis-rb and redis-client. Copy this file into your project. Times are in seconds.
+#
+# Limits:
+# - `lost?` and `check!` notice a broken lock only at the next renewal.
+# - If you leave the block with `return` or `break`, `hold` does not check that the lock has lasted. Use `next`.
+# - `guard` raises inside `trap`, because it takes a mutex.
+# - Each `hold` opens at least two connections. For hundreds of locks per second, keep connections in a pool.
 module RedisLock
   # The server has replied with an error, or has not replied.
   class Error < StandardError; end
