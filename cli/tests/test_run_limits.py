@@ -1,4 +1,4 @@
-"""The four limits of clients/README.md in `redis-lock run`. Long connect timeouts make each excess large."""
+"""The four limits of clients/DESIGN.md in `redis-lock run`. Long connect timeouts make each excess large."""
 
 import signal
 import time

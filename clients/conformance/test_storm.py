@@ -1,4 +1,4 @@
-"""One holder and the four limits of clients/README.md, under a crowd and one fault after another."""
+"""One holder and the four limits of clients/DESIGN.md, under a crowd and one fault after another."""
 
 import math
 import os

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -37,20 +36,6 @@ func expectKind(t *testing.T, err error, kinds ...error) {
 		if !errors.Is(err, kind) {
 			t.Fatalf("%v instead of %q", err, kind)
 		}
-	}
-}
-
-// expectExample checks that a file contains the first code block under a heading of the README.
-func expectExample(t *testing.T, heading, file string) {
-	t.Helper()
-	page, err := os.ReadFile("README.md")
-	check(t, err)
-	source, err := os.ReadFile(file)
-	check(t, err)
-	_, section, _ := strings.Cut(string(page), heading)
-	example := strings.Split(section, "```")[1]
-	if !strings.Contains(string(source), strings.TrimPrefix(example, "go")) {
-		t.Error(example)
 	}
 }
 

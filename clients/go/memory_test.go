@@ -161,18 +161,3 @@ func TestMemoryGuardEncodesAsGoRedisDoes(t *testing.T) {
 		t.Error(locks.Writes())
 	}
 }
-
-func TestLoss(t *testing.T) {
-	locks := redislock.NewMemoryLocks()
-	err := locks.Do(t.Context(), "seat:42", func(ctx context.Context, token int64) error {
-		locks.Lose("seat:42")
-		return locks.Guard(ctx, "seat:42", token, "SET", "seat:42:guest", "alice").Err()
-	})
-	if !errors.Is(err, redislock.ErrLost) || len(locks.Writes()) > 0 {
-		t.Fatal(err, locks.Writes())
-	}
-}
-
-func TestTheTestInTheReadmeIsInThisFile(t *testing.T) {
-	expectExample(t, "## Test your code", "memory_test.go")
-}

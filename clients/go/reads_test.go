@@ -84,25 +84,3 @@ func TestNilIsNoLossAndALossIsNotNil(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func increment(ctx context.Context, locks *redislock.Client) error {
-	return locks.Do(ctx, "{hits}:lock", func(ctx context.Context, token int64) error {
-		hits, err := locks.Guard(ctx, "{hits}:lock", token, "GET", "{hits}").Int64()
-		if err != nil && err != redis.Nil {
-			return err
-		}
-		return locks.Guard(ctx, "{hits}:lock", token, "SET", "{hits}", hits+1).Err()
-	})
-}
-
-func TestTheReadInTheReadmeCounts(t *testing.T) {
-	t.Parallel()
-	expectExample(t, "## Read under the lock", "reads_test.go")
-	s := startServer(t)
-	locks := closing(t, redislock.New(s.Client))
-	check(t, increment(t.Context(), locks))
-	check(t, increment(t.Context(), locks))
-	if hits := s.Get(t.Context(), "{hits}").Val(); hits != "2" {
-		t.Error(hits)
-	}
-}

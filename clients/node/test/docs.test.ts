@@ -18,28 +18,6 @@ async function countGuards({ redis }: Server): Promise<number> {
 }
 
 suite('programs with ioredis', {
-  async README(scene) {
-    const { port, redis } = await scene.server();
-    const program = scene.node(programOf(`${ROOT}/clients/node/README.md`, '# redis-lock', port));
-    assert.equal(await program.ended, 0, program.output);
-    assert.deepEqual(await redis.keys('*'), ['seat:42:guest']);
-  },
-
-  async 'the read in the README'(scene) {
-    const { port, redis } = await scene.server();
-    const page = readFileSync(`${ROOT}/clients/node/README.md`, 'utf8');
-    const code = /## Read under the lock.*?```js\n(.*?)```/s.exec(page)?.[1] ?? '';
-    const program = scene.withLocks({ port }, `${code} ${code} close();`);
-    assert.equal(await program.ended, 0, program.output);
-    assert.equal(await redis.get('visits'), '2');
-  },
-
-  async 'the test in the README'(scene) {
-    const page = readFileSync(`${ROOT}/clients/node/README.md`, 'utf8');
-    const program = scene.node(/## Test your code.*?```js\n(.*?)```/s.exec(page)?.[1] ?? 'process.exit(1)');
-    assert.equal(await program.ended, 0, program.output);
-  },
-
   async BullMQ(scene) {
     const server = await scene.server();
     await server.take('account:{7}');

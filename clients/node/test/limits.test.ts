@@ -1,4 +1,4 @@
-// The limits of clients/README.md where they need several requests or slow openings, which clients/rules lacks.
+// The limits of clients/DESIGN.md where they need several requests or slow openings, which clients/rules lacks.
 
 import { advance, blockThisTurn, jump } from './fake-clock';
 

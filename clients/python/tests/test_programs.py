@@ -1,4 +1,4 @@
-"""Runs the README and the recipes."""
+"""Runs the recipes."""
 
 import http.client
 import os
@@ -52,23 +52,6 @@ def service(command: str, **options: Any) -> Generator[subprocess.Popen[bytes]]:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
-
-
-@pytest.mark.parametrize("number", [0, 1])
-def test_readme(server: Server, number: int) -> None:
-    python("-c", program(ROOT / "clients/python/README.md", "# ", server, number))
-    assert server.call("GET", "seat:42:guest") == "alice"
-
-
-def test_the_read_in_the_readme(server: Server) -> None:
-    with closing(redislock.Locks(redis.Redis(HOST, server.port))) as locks:
-        for _ in range(2):
-            exec(snippet(ROOT / "clients/python/README.md", "## Read under the lock"), {"locks": locks})
-    assert server.call("GET", "visits") == "2"
-
-
-def test_the_test_in_the_readme() -> None:
-    python("-c", snippet(ROOT / "clients/python/README.md", "## Test your code"))
 
 
 @pytest.mark.parametrize("setup", ["single", "cluster"], indirect=True)

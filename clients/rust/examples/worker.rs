@@ -1,14 +1,22 @@
-//! Books a seat while holding a lock. LOCK.GUARD runs SET only if the lock is still held.
-use redis_lock_client::{Client, redis};
+//! Books a seat while holding a lock. LOCK.GUARD reads and writes only if the lock is still held.
+use redis_lock_client::{Client, Error, Hold, redis};
+use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
+
+async fn book(hold: Hold) -> Result<(), Error> {
+    let guest: Option<String> = hold.guard(&redis::Cmd::get("seat:42:guest")).await?;
+    match guest {
+        Some(_) => Ok(()),
+        None => hold.guard(&redis::Cmd::set("seat:42:guest", "alice")).await,
+    }
+}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = Client::open("redis://127.0.0.1/")?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let book = redis::Cmd::set("seat:42:guest", "alice");
     tokio::select! {
-        booked = locks.lock("seat:42").run(async |hold| hold.guard(&book).await) => Ok(booked?),
+        booked = locks.lock("seat:42").wait(Duration::from_secs(5)).run(book) => Ok(booked?),
         _ = terminate.recv() => Ok(()),
         _ = tokio::signal::ctrl_c() => Ok(()),
     }

@@ -16,6 +16,7 @@ mod nested;
 mod nodes;
 mod quorum;
 mod reading;
+mod readme;
 mod releasing;
 mod sentinel;
 mod slowness;
@@ -73,13 +74,6 @@ async fn release(guard: Guard) {
             "{error}"
         );
     }
-}
-
-#[test]
-fn the_readme_shows_the_example() {
-    let example = include_str!("../../examples/worker.rs");
-    let (_, program) = example.split_once('\n').expect("a comment and the program");
-    assert!(include_str!("../../README.md").contains(program));
 }
 
 fn kind_of<T>(result: Result<T, Error>) -> Option<ErrorKind> {

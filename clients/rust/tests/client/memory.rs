@@ -113,23 +113,6 @@ async fn guard_gives_the_chosen_reply_until_the_loss() {
     assert_eq!(kind_of(get("late").await), Some(ErrorKind::Lost));
 }
 
-#[tokio::test]
-async fn a_lost_lock_writes_nothing() {
-    let locks = redis_lock_client::MemoryLocks::new();
-    let seat = locks.lock("seat:42").acquire().await.expect("a free lock");
-    locks.lose("seat:42");
-    assert!(seat.guard::<()>(&redis::Cmd::set("seat:42:guest", "alice")).await.is_err());
-    assert!(locks.writes().is_empty());
-}
-
-#[test]
-fn the_test_in_the_readme_is_in_this_file() {
-    let page = include_str!("../../README.md");
-    let (_, section) = page.split_once("## Test your code").expect("the section");
-    let example = section.split("```").nth(1).and_then(|block| block.strip_prefix("rust"));
-    assert!(include_str!("memory.rs").contains(example.expect("an example")));
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_wait_follows_the_paused_clock() {
     let locks = MemoryLocks::new();

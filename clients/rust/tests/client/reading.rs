@@ -75,21 +75,3 @@ async fn nil_is_no_outage_and_a_loss_is_not_nil() {
     server.client().call(&["DEL", KEY]);
     assert_eq!(kind_of(hold.guard::<Option<i64>>(&read).await), Some(ErrorKind::Lost));
 }
-
-async fn increment(hold: Hold) -> Result<(), Error> {
-    let hits: Option<i64> = hold.guard(&redis::Cmd::get("{hits}")).await?;
-    hold.guard(&redis::Cmd::set("{hits}", hits.unwrap_or(0) + 1)).await
-}
-
-#[tokio::test]
-async fn the_read_in_the_readme_counts() {
-    let page = include_str!("../../README.md");
-    let (_, section) = page.split_once("## Read under the lock").expect("the section");
-    let example = section.split("```").nth(1).and_then(|block| block.strip_prefix("rust"));
-    assert!(include_str!("reading.rs").contains(example.expect("an example")));
-    let server = Server::start();
-    for _ in 0..2 {
-        seat(server.port()).run(increment).await.expect("a held lock");
-    }
-    assert_eq!(server.client().text("GET {hits}"), "2");
-}

@@ -290,7 +290,6 @@ class ConnectionsTest extends Scene {
         }
     }
 
-    /** This is the example of the README. */
     @Test
     void theSentinelsHaveAPasswordOfTheirOwn() throws Exception {
         Server sentinel = closeLater(Server.sentinel(server));

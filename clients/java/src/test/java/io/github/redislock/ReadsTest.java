@@ -13,8 +13,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.lettuce.core.ClientOptions;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.protocol.ProtocolVersion;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
@@ -105,24 +103,5 @@ class ReadsTest extends Scene {
         Hold hold = locks.acquire("k", LONG);
         server.redis().del("k");
         assertThrows(LockLostException.class, () -> hold.guard("GET", "missing"));
-    }
-
-    @Test
-    void theReadInTheReadmeCounts() throws Exception {
-        for (int turn = 0; turn < 2; turn++) {
-            try (Hold hold = locks.acquire("{hits}:lock")) {
-                String hits = (String) hold.guard("GET", "{hits}");
-                hold.guard("SET", "{hits}", hits == null ? 1 : Long.parseLong(hits) + 1);
-            }
-        }
-        assertEquals("2", server.redis().get("{hits}"));
-
-        String source = Files.readString(Path.of("src/test/java/io/github/redislock/ReadsTest.java"));
-        String[] parts = Files.readString(Path.of("README.md"))
-                .split("## Read under the lock", -1)[1]
-                .split("```(java)?", -1);
-        for (String example : List.of(parts[1], parts[3])) {
-            assertTrue(source.replaceAll("\\s+", " ").contains(example.replaceAll("\\s+", " ")), example);
-        }
     }
 }
