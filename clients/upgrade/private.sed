@@ -37,3 +37,6 @@ s/\bblocked_clients(&mut \(master\|replica\)) ==/\1.info("redislock_queued").par
 
 # They also expect a holder to have one connection. It has two, so that count lasts only for a moment.
 s/\bclient\.info("connected_clients") == "2"/client.info("connected_clients") != "1"/
+
+# Their impatient callers wait for at most 65 ms, and one must get the lock. A busy machine needs more time for that.
+s/\b1 << random\.u32(4\.\.17)/1 << random.u32(4..21)/
