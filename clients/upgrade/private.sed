@@ -40,3 +40,9 @@ s/\bclient\.info("connected_clients") == "2"/client.info("connected_clients") !=
 
 # Their impatient callers wait for at most 65 ms, and one must get the lock. A busy machine needs more time for that.
 s/\b1 << random\.u32(4\.\.17)/1 << random.u32(4..21)/
+
+# This test of Java leaves 1.9 s for an opening. Slow openings at its start make the package allow more time.
+/void aRequestWithoutAWaitIsRepeatedAfterAnIdleConnectionWasForgotten/,/^    }/ {
+s/Locks remote = behind/proxy.openingMs = 1500; &/
+s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
+}

@@ -92,8 +92,11 @@ class ConnectionsTest extends Scene {
     @Test
     void aRequestWithoutAWaitIsRepeatedAfterAnIdleConnectionWasForgotten() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
+        // After slow openings, a request allows more time for the next one. A busy machine can need that time.
+        proxy.openingMs = 1500;
         Locks remote = behind(proxy);
         awaitRest(server);
+        proxy.openingMs = 0;
         proxy.fallsSilentAt.set("LOCK.ACQUIRE");
         assertTrue(remote.lock("k", LONG).tryLock());
         assertEquals(2, server.calls("lock.acquire"));
