@@ -63,18 +63,6 @@ def renew(job: Job, language: str, *names: str) -> Path:
     return package
 
 
-def chosen_files(job: Job, pattern: str, always: str) -> list[str]:
-    """Returns the stems of the test files to run. SAMPLE skips those that `make test-clients` runs unchanged."""
-    stems = []
-    for path in sorted(job.folder.glob(pattern)):
-        current = ROOT / path.relative_to(job.folder)
-        is_unchanged = current.exists() and current.read_bytes() == path.read_bytes()
-        if not (os.getenv("SAMPLE") and is_unchanged) or path.stem == always:
-            stems.append(path.stem)
-    require_tests(len(stems))
-    return stems
-
-
 def go_path(module: Path) -> str:
     return (module / "go.mod").read_text().split()[1]
 
@@ -104,8 +92,7 @@ def maven(job: Job, *arguments: str) -> str:
 
 
 def test_java(job: Job) -> int:
-    classes = chosen_files(job, "clients/java/src/test/**/*Test.java", always="HoldTest")
-    return count_passed(r"Tests run: (\d+),.* Skipped: \d+$", maven(job, "test", f"-Dtest={','.join(classes)}"))
+    return count_passed(r"Tests run: (\d+),.* Skipped: \d+$", maven(job, "test"))
 
 
 def test_node(job: Job) -> int:
@@ -115,8 +102,7 @@ def test_node(job: Job) -> int:
     (package / "node_modules").symlink_to(CLIENTS / "node/node_modules")
     job.run(package, "node_modules/.bin/tsc", "--noCheck")
     job.run(package, "node_modules/.bin/tsc", "-p", "test")
-    # docs.test runs the programs of the release's pages, which may have changed.
-    files = [f"build/{stem}.js" for stem in chosen_files(job, "clients/node/test/*.test.ts", always="docs.test")]
+    files = [f"build/{test.stem}.js" for test in sorted(package.glob("test/*.test.ts"))]
     output = job.run(package, "node", "--test", "--test-concurrency=1", "--test-reporter=spec", *files)
     return count_passed(r" pass (\d+)$", output)
 

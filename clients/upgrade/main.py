@@ -6,8 +6,6 @@ RELEASES has names or commits from releases.txt.
 Each release's tests come from the git history, with their helpers and the pages whose programs they run.
 left-out.txt lists those that do not run, and private.sed adapts the others to private changes. Java and Rust also
 lock at each address of addresses.txt, and Rust runs generic.rs. The output of each check is in target/upgrade.
-
-The tests of Java and Node cost the most. With SAMPLE=1, their files that have not changed since are only compiled.
 """
 
 import fcntl
