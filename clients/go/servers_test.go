@@ -46,8 +46,7 @@ var (
 	usedPorts atomic.Int32
 )
 
-// nextPort counts up, so that no test gets the port of a server that restarts. The ports lie above those of the other
-// test programs, and below the ephemeral ones.
+// nextPort counts up, so that no test gets the port of a server that restarts. tests/ports.txt lists the range.
 func nextPort() string {
 	return fmt.Sprint(30600 + (firstPort+usedPorts.Add(1))%2000)
 }

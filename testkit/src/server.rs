@@ -6,12 +6,11 @@ use super::config::{Kind, loadable};
 use super::eventually::{is_under_valgrind, within};
 use super::{Client, Config, Process, Version, eventually, pauses, until};
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
+
+pub use super::ports::free_port;
 
 /// A server process, which can be stopped and started again.
 pub struct Server {
@@ -37,24 +36,6 @@ pub fn compile(source: &str, directory: &Path) -> PathBuf {
     compile.args(["-shared", "-fPIC", "-O2", "-o"]).args([&library, &source]);
     assert!(compile.status().expect("a C compiler").success());
     library
-}
-
-/// Returns a port that was free a moment ago. A server that restarts needs its port again, so no
-/// other test may take the port meanwhile. Parallel test programs therefore use separate blocks of
-/// ports. A test program reuses a port only after it has used its whole block. In cluster mode, a
-/// server also listens on its port number plus 10,000.
-pub fn free_port() -> u16 {
-    const BLOCK: u16 = 1_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // While this program listens on port 10,490 + n, block n is reserved for it.
-    static LISTENER: LazyLock<(u16, TcpListener)> = LazyLock::new(|| {
-        let reserve = |block| Some((block, TcpListener::bind(("127.0.0.1", 10_490 + block)).ok()?));
-        (0..10).find_map(reserve).expect("at most ten test programs run at once")
-    });
-    let first = 10_500 + LISTENER.0 * BLOCK;
-    let mut ports = (0..BLOCK).map(|_| first + NEXT.fetch_add(1, Ordering::Relaxed) % BLOCK);
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    ports.find(is_free).expect("a free port")
 }
 
 impl Config {

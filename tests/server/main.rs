@@ -13,6 +13,7 @@ mod demos;
 mod durability;
 mod guard;
 mod leases;
+mod ports;
 mod released;
 mod replication;
 mod retirement;

@@ -50,7 +50,7 @@ func startServer(t testing.TB, args ...string) *server {
 func startProcess(t testing.TB, args ...string) *server {
 	t.Helper()
 	for range 10 {
-		port := fmt.Sprint(20000 + rand.IntN(10000))
+		port := fmt.Sprint(27000 + rand.IntN(2000)) // see tests/ports.txt
 		command := exec.Command(cmp.Or(os.Getenv("REDIS_SERVER"), "redis-server"), "--port", port,
 			"--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir())
 		command.Args = append(command.Args, args...)

@@ -107,6 +107,7 @@ export class Server {
 }
 
 // Ports count up, so that no test gets the port of a server that another test has killed.
+// tests/ports.txt lists the range.
 let ports = randomInt(1000);
 const nextPort = (): number => 4000 + (ports++ % 1000) * 2;
 

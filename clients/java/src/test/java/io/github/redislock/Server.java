@@ -34,6 +34,7 @@ public final class Server implements AutoCloseable {
             .toString();
     private static final String PROGRAM = System.getenv().getOrDefault("REDIS_SERVER", "redis-server");
     private static final RedisClient CLIENT = RedisClient.create();
+    // tests/ports.txt lists the range.
     private static final int FIRST_PORT = 2_000;
     private static final int PORT_COUNT = 2_000;
     private static final AtomicInteger NEXT_PORT = new AtomicInteger(new Random().nextInt(PORT_COUNT));
