@@ -1,6 +1,8 @@
 //! Uses callgrind to count the CPU instructions that a server executes for each command. The number
 //! of instructions barely varies between runs, even on a busy machine.
 
+mod sizes;
+
 use clap::Parser;
 use redis_lock_bench::callgrind::Counter;
 use redis_lock_bench::requests::{
@@ -62,7 +64,8 @@ fn main() -> Result<()> {
         }
         println!("| {name} | {} |", counts.join(" | "));
     }
-    Ok(())
+    println!();
+    sizes::check(&mut counter, &server)
 }
 
 /// Returns the name and the cells of each row. Older servers lack two native commands.

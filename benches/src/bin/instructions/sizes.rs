@@ -1,0 +1,130 @@
+//! Checks how costs grow with the size of a queue, a lock or a call. A hand-over must have a constant
+//! cost, and the other operations at most a linear one.
+
+use redis_lock_bench::callgrind::Counter;
+use redis_lock_bench::{Command, Connect, Result, wait};
+use redis_lock_testkit::resp::{Wire, command};
+use redis_lock_testkit::{Server, blocked_clients};
+
+/// How many times larger the second of two compared sizes is.
+const SCALE: u64 = 32;
+/// How many times more an operation may cost at the larger size.
+const MAX_GROWTH: f64 = 1.5;
+
+struct Row {
+    name: &'static str,
+    /// The smaller size.
+    size: u64,
+    /// Returns the instructions of one operation at a size.
+    cost: fn(&mut Meter, u64) -> Result<u64>,
+}
+
+const ROWS: [Row; 5] = [
+    // The larger queue fits into the 1,024 open files of a usual shell.
+    Row { name: "a hand-over, by waiters with `BLOCK`", size: 28, cost: hand_over },
+    Row { name: "a reader's turn for each other reader, by readers", size: 125, cost: reader },
+    Row { name: "a word of a refused guarded `XREAD`, by words", size: 4_000, cost: long_read },
+    Row { name: "a word of nested guards, by words", size: 4_800, cost: nested_guards },
+    Row { name: "a word of a forbidden guarded `DEL`, by words", size: 3_200, cost: long_delete },
+];
+
+/// Counts the instructions for one row.
+struct Meter<'a> {
+    name: &'static str,
+    counter: &'a mut Counter,
+    server: &'a Server,
+}
+
+/// Prints the table. Fails if a cost grows too much.
+pub fn check(counter: &mut Counter, server: &Server) -> Result<()> {
+    println!("| instructions of | size | at that size | at {SCALE} times that size |");
+    println!("|---|---:|---:|---:|");
+    let mut growing = Vec::new();
+    for Row { name, size, cost } in ROWS {
+        let mut cost_at = |size| {
+            server.connect()?.call(&["FLUSHALL", "SYNC"])?;
+            cost(&mut Meter { name, counter, server }, size)
+        };
+        let small = cost_at(size)?;
+        let large = cost_at(size * SCALE)?;
+        println!("| {name} | {size} | {small} | {large} |");
+        if large as f64 > small as f64 * MAX_GROWTH {
+            growing.push(name);
+        }
+    }
+    if !growing.is_empty() {
+        return Err(format!("these cost more than {MAX_GROWTH} times as much: {growing:?}").into());
+    }
+    Ok(())
+}
+
+fn hand_over(meter: &mut Meter, waiters: u64) -> Result<u64> {
+    const TURNS: u64 = 20;
+    let acquire = [Command::new("LOCK.ACQUIRE lock # 600000 BLOCK 0", ":")];
+    let release = [Command::new("LOCK.RELEASE lock #", ":1")];
+    let mut watcher = meter.server.client();
+    let mut holder = meter.server.connect()?;
+    holder.run(&acquire, 0..1)?;
+    let mut queue = Vec::new();
+    for owner in 1..=waiters {
+        let mut waiter = meter.server.connect()?;
+        waiter.send(&acquire, owner..owner + 1)?;
+        wait("the next client waits", || blocked_clients(&mut watcher) == owner as i64)?;
+        queue.push(waiter);
+    }
+    let cost = meter.counter.count(meter.name, TURNS, || {
+        for (owner, next) in (0..TURNS).zip(&mut queue) {
+            holder.run(&release, owner..owner + 1)?;
+            next.receive(&acquire[0])?;
+        }
+        Ok(())
+    })?;
+    // The next count must not include the work for these connections.
+    drop(queue);
+    wait("nobody waits", || blocked_clients(&mut watcher) == 0)?;
+    Ok(cost)
+}
+
+/// A turn examines each holder of its lock, so this returns the cost for each holder.
+fn reader(meter: &mut Meter, readers: u64) -> Result<u64> {
+    const TURNS: u64 = 128;
+    let acquire = Command::new("LOCK.ACQUIRE lock # 600000 SHARED", ":");
+    let turn = [acquire, Command::new("LOCK.RELEASE lock #", ":1")];
+    let mut connection = meter.server.connect()?;
+    connection.run(&turn[..1], 0..readers)?;
+    let work = || connection.run(&turn, readers..readers + TURNS);
+    meter.counter.count(meter.name, TURNS * readers, work)
+}
+
+fn long_read(meter: &mut Meter, words: u64) -> Result<u64> {
+    let half = words as usize / 2;
+    refusal(meter, &format!("XREAD {}STREAMS {}", "NOACK ".repeat(half), "app:x ".repeat(half)))
+}
+
+fn nested_guards(meter: &mut Meter, words: u64) -> Result<u64> {
+    refusal(meter, &("LOCK.GUARD lock 5 ".repeat(words as usize / 3) + "SET string x"))
+}
+
+fn long_delete(meter: &mut Meter, words: u64) -> Result<u64> {
+    refusal(meter, &format!("DEL {}", "app:x ".repeat(words as usize)))
+}
+
+/// Returns the cost of each word of a guarded call that is refused. If LOCK.GUARD needed quadratic
+/// time for its checks, a user with hardly any rights could block the server for seconds.
+fn refusal(meter: &mut Meter, call: &str) -> Result<u64> {
+    let mut admin = meter.server.client();
+    let token = admin.acquired("lock", "alice", 600_000);
+    admin.say("ACL SETUSER somebody on nopass ~app:* ~lock +lock.guard");
+    let mut user = Wire::connect(meter.server.port());
+    user.send(b"AUTH somebody any\r\n")?;
+    user.reply()?;
+    let call = format!("LOCK.GUARD lock {token} {call}");
+    let words = Vec::from_iter(call.split_whitespace().map(str::as_bytes));
+    let request = command(&words);
+    meter.counter.count(meter.name, words.len() as u64, || {
+        user.send(&request)?;
+        let reply = user.reply()?;
+        let is_refused = reply.starts_with("ERR") || reply.starts_with("NOPERM");
+        if is_refused { Ok(()) } else { Err(format!("the call is not refused: {reply}").into()) }
+    })
+}
