@@ -117,12 +117,3 @@ impl Shared {
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-/// Returns the CPU time of a process's main thread, in nanoseconds. Unlike elapsed time, CPU time
-/// hardly depends on other programs.
-pub fn cpu_ns(pid: u32) -> u64 {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/schedstat"));
-    let text = text.expect("the kernel counts");
-    let first = text.split_whitespace().next().expect("a number");
-    first.parse().expect("a number")
-}

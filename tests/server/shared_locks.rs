@@ -58,21 +58,21 @@ fn memory_and_digest_of_a_key_include_all_holders() {
     assert_ne!(client.text("DEBUG DIGEST"), first);
 }
 
-/// Measures CPU time, so that a busy machine does not affect the result.
+/// `make bench-instructions` checks the cost of these calls.
 #[test]
-fn a_reader_comes_and_goes_quickly_among_4000_others() {
-    const CALLS: u32 = 1_000;
+fn a_reader_comes_and_goes_among_4000_others() {
     let server = Server::start();
     let mut client = server.client();
     let fill = "for i = 1, 4000 do redis.call('LOCK.ACQUIRE', KEYS[1], i, 600000, 'SHARED') end";
     client.call(&["EVAL", fill, "1", "k"]);
-    let before = crate::support::process::cpu_ns(server.pid());
-    let come_and_go = "for i = 1, tonumber(ARGV[1]) do
+    let come_and_go = "local released = 0 for i = 1, 1000 do
         redis.call('LOCK.ACQUIRE', KEYS[1], 'me', 600000, 'SHARED')
-        redis.call('LOCK.RELEASE', KEYS[1], 'me') end";
-    client.call(&["EVAL", come_and_go, "1", "k", &CALLS.to_string()]);
-    let each = (crate::support::process::cpu_ns(server.pid()) - before) / u64::from(CALLS);
-    assert!(each < 1_000_000, "{each} ns");
+        released = released + redis.call('LOCK.RELEASE', KEYS[1], 'me') end return released";
+    assert_eq!(client.call(&["EVAL", come_and_go, "1", "k"]), Value::Int(1_000));
+    let empty = "local released = 0 for i = 1, 4000 do
+        released = released + redis.call('LOCK.RELEASE', KEYS[1], i) end return released";
+    assert_eq!(client.call(&["EVAL", empty, "1", "k"]), Value::Int(4_000));
+    assert!(!client.exists("k"));
 }
 
 #[test]

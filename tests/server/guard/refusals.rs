@@ -2,8 +2,6 @@
 
 use super::alone_and_beside;
 use crate::support::Transcript;
-use crate::support::eventually::is_under_valgrind;
-use crate::support::process::cpu_ns;
 
 /// Tests only a sample of commands, because `scan.rs` covers every command of the server.
 #[test]
@@ -107,10 +105,9 @@ fn no_command_runs_on_the_key_of_the_lock() {
     });
 }
 
-/// If LOCK.GUARD needed quadratic time to check a long command, a client could block the server for
-/// seconds.
+/// `make bench-instructions` checks that the cost of these calls grows only with their length.
 #[test]
-fn long_calls_are_refused_at_once() {
+fn long_calls_are_refused() {
     alone_and_beside(|settings| {
         let mut at = Transcript::with(settings);
         at.check(
@@ -120,7 +117,6 @@ fn long_calls_are_refused_at_once() {
             user: AUTH somebody x
             ",
         );
-        let before = cpu_ns(at.server.pid());
         for call in [
             format!("XREAD {} STREAMS {}", "NOACK ".repeat(60_000), "app:x ".repeat(60_000)),
             "LOCK.GUARD k 5 ".repeat(50_000) + "SET string x",
@@ -129,9 +125,6 @@ fn long_calls_are_refused_at_once() {
             let reply = at.call("user", &format!("LOCK.GUARD k t1 {call}"));
             assert!(reply.starts_with("ERR") || reply.starts_with("NOPERM"), "{reply}");
         }
-        let ms = (cpu_ns(at.server.pid()) - before) / 1_000_000;
-        let max_ms = if is_under_valgrind() { 30_000 } else { 1_000 };
-        assert!(ms < max_ms, "{ms} ms");
         at.server.assert_healthy();
     });
 }

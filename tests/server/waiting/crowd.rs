@@ -1,16 +1,14 @@
 //! Thousands of clients wait for one lock, and many of them disconnect.
 
-use crate::support::process::cpu_ns;
+use super::open_files::make_room_for_a_crowd;
 use crate::support::resp::Wire;
 use crate::support::{Server, blocked_clients, eventually};
 
-const CLIENTS: usize = 2_000;
-/// The test compares the CPU time of the first 100 hand-overs with that of the last 100, when the
-/// queue is short.
-const COMPARED: usize = 100;
-
+/// `make bench-instructions` checks that a hand-over costs no more in a long queue.
 #[test]
-fn thousands_of_waiters_are_served_in_order_at_a_constant_cost() {
+fn thousands_of_waiters_are_served_in_order() {
+    const CLIENTS: usize = 2_000;
+    let _room = make_room_for_a_crowd();
     let mut random = crate::support::random();
     let mut server = Server::with(&["redislock.max-waiters 5000"]);
     let mut client = server.client();
@@ -36,25 +34,15 @@ fn thousands_of_waiters_are_served_in_order_at_a_constant_cost() {
     });
     let mut holder = "holder".to_owned();
     let mut last = 0;
-    let mut costs = Vec::new();
     for &number in &alive {
-        let before = cpu_ns(server.pid());
         assert_eq!(client.release("k", &holder), 1, "{holder} holds the lock");
         let reply = waiters[number].as_mut().expect("it is alive").reply().expect("a token");
-        costs.push(cpu_ns(server.pid()) - before);
         let token: i64 = reply.parse().expect("a token");
         assert!(token > last, "{token} is not above {last}");
         holder = format!("w{number}");
         last = token;
     }
     assert_eq!(client.release("k", &holder), 1);
-    let [long, short] = [&costs[..COMPARED], &costs[costs.len() - COMPARED..]].map(|costs| {
-        // The kernel can add the CPU time of one hand-over to a later one, so compare sums.
-        let mut sums: Vec<u64> = costs.chunks(10).map(|it| it.iter().sum()).collect();
-        sums.sort_unstable();
-        sums[sums.len() / 2]
-    });
-    assert!(long < 3 * short, "{long} ns with a long queue, {short} ns with a short one");
     assert_eq!(client.number("DBSIZE"), 0);
     assert_eq!(client.info("redislock_waiters"), "0");
     server.assert_healthy();
@@ -64,6 +52,7 @@ fn thousands_of_waiters_are_served_in_order_at_a_constant_cost() {
 #[test]
 fn a_flush_grants_every_lock_to_its_next_waiter() {
     const LOCKS: usize = 500;
+    let _room = make_room_for_a_crowd();
     let mut server = Server::start();
     let mut client = server.client();
     let ask = |number| {
@@ -87,6 +76,7 @@ fn a_flush_grants_every_lock_to_its_next_waiter() {
 fn a_server_that_becomes_a_replica_turns_thousands_of_waiters_away() {
     const QUEUED: usize = 10_000;
     const BLOCKED: usize = 300;
+    let _room = make_room_for_a_crowd();
     let mut server = Server::start();
     let mut client = server.client();
     client.acquired("k", "holder", 600_000);

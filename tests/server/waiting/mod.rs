@@ -2,6 +2,7 @@
 
 mod connections;
 mod crowd;
+mod open_files;
 mod order;
 mod server_states;
 mod session;

@@ -1,5 +1,6 @@
 //! A client that disconnects while it waits is never granted the lock, and leaves nothing behind.
 
+use super::open_files::make_room_for_a_crowd;
 use crate::support::{Server, Transcript, Version, Waiter, blocked_clients, eventually};
 
 /// `alice` holds the lock, and `bob` and `carol` wait for it.
@@ -255,6 +256,7 @@ fn a_waiter_that_does_not_read_its_messages_is_gone() {
 #[test]
 fn waiters_that_are_gone_leave_no_memory_behind() {
     const CLIENTS: i64 = 300;
+    let _room = make_room_for_a_crowd();
     let server = Server::start();
     let mut client = server.client();
     client.acquired("k", "alice", 60_000);
