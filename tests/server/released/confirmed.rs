@@ -1,7 +1,8 @@
 //! Each version understands the `redislock.complete` that a release has left behind.
 //!
-//! `3/confirmed` to `6/confirmed` have the files of a master and a replica with confirmed grants
-//! after a clean shutdown, and the file of a running server, which stays after a crash.
+//! Since 0.2.0, each release has a folder `confirmed`. It has the files of a master and a replica
+//! with confirmed grants after a clean shutdown, and the file of a running server, which stays after
+//! a crash.
 
 use super::group::DAY_MS;
 use super::installed::gap_left_ms;

@@ -14,11 +14,12 @@ use std::path::Path;
 /// Writes the files of the latest release to `target/released/files`. After a release, add its row
 /// to `releases.txt`, and create its folder with the requests of `answers.txt`. Then run these
 /// commands with its name, on Redis 7.0. Copy the files to the folder, and remove the lines of
-/// `answers.txt` that differ between servers.
+/// `answers.txt` that differ between servers. Add `targets.txt` and `installed.txt`, which list the
+/// release's Make targets and the files of its `make install-module`.
 ///
 /// ```text
-/// scripts/released 0.5.0
-/// export REDIS_LOCK_MODULE=target/released/$(scripts/released --commit 0.5.0)/libredis_lock.so
+/// scripts/released 0.6.0
+/// export REDIS_LOCK_MODULE=target/released/$(scripts/released --commit 0.6.0)/libredis_lock.so
 /// cargo test --test server -- --ignored write_the
 /// ```
 #[test]
