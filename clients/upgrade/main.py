@@ -4,8 +4,9 @@
 
 RELEASES has names or commits from releases.txt.
 Each release's tests come from the git history, with their helpers and the pages whose programs they run.
-left-out.txt lists those that do not run, and private.sed adapts the others to private changes. Java and Rust also
-lock at each address of addresses.txt, and Rust runs generic.rs. The output of each check is in target/upgrade.
+left-out.txt lists those that do not run, and private.sed adapts some names, times and assertions of the others.
+Java and Rust also lock at each address of addresses.txt, and Rust runs generic.rs.
+The output of each check is in target/upgrade.
 """
 
 import fcntl
@@ -37,7 +38,8 @@ def check_release(release: Release, language: str, job: Job) -> str:
     entries = [entry for entry in left_out.read() if release.name in entry.releases and entry.language == language]
     for entry in entries:
         entry.remove_from(job.folder / "clients")
-    job.run(job.folder / "clients" / language, "find", "-type", "f", "-exec", "sed", "-i", "-f", PRIVATE, "{}", "+")
+    sed: list[str | Path] = ["sed", "-i", "-e", f"b {release.name}", "-f", PRIVATE]
+    job.run(job.folder / "clients" / language, "find", "-type", "f", "-exec", *sed, "{}", "+")
     passed = TESTS[language](job)
     files = sum(not entry.test for entry in entries)
     return f"{passed} passed, {len(entries) - files} tests and {files} files left out"

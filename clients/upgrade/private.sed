@@ -1,6 +1,48 @@
-# Some tests of the public interface rely on a private detail, mostly in a helper. This script updates those details.
+# Adapts the tests of the releases to today's packages.
+#
+# Most rules only update a private name, on which a test of the public interface relies. The other rules change what a
+# test checks, or how much time it has. Their comments begin with ASSERTION or TIMING.
+#
+# Each name in releases.txt has a label, oldest first. main.py starts at the label of the release. So a rule applies to
+# the releases above it, and never to those below it.
 
-# These private names of Java have changed.
+:0.1.0-early
+:0.1.0
+
+# Only tests that are left out need these names.
+s/^\(   \|    dead_network\) thousand_waiters$/\1/
+s/: thousandWaiters,$/: (*testing.T).SkipNow,/
+
+# ASSERTION: Rust's tests count waiters as blocked connections. Waiters now have a position in the queue instead.
+s/\bblocked_clients(client) ==/client.info("redislock_queued").parse::<i64>().unwrap() ==/
+s/\bblocked_clients(&mut \(master\|replica\)) ==/\1.info("redislock_queued").parse::<i64>().unwrap() ==/
+
+# ASSERTION: This test of Rust allows a holder one connection. It now has up to two, because it also subscribes.
+# The count includes the test's own connection. It passes through the right value even if it ends too high, so the test
+# first waits for the holder's last step, an extension. A new server keeps the test's first holder out of the count.
+/^async fn a_session_ends_with_its_connection/,/^}/ {
+/Without `SESSION`/i\
+    let server = Server::start();\
+    let mut client = server.client();
+s/(client\.info("connected_clients") == "2")/client.text("INFO commandstats").contains("lock.extend")/
+/guard\.release()/i\
+    let connections: u32 = client.info("connected_clients").parse().unwrap();\
+    assert!((2..=3).contains(&connections), "{connections} connections");
+}
+
+# TIMING: Rust's impatient callers wait for up to 1 s instead of 65 ms. One must get the lock, also on a busy machine.
+s/\b1 << random\.u32(4\.\.17)/1 << random.u32(4..21)/
+
+:0.2.0
+
+# Only a test that is left out needs this name.
+/^import { Timer } from '..\/dist\/time';$/d
+
+:0.3.0
+:0.4.0
+:0.5.0
+
+# These private names of Java have changed. WIDTH becomes its value.
 s/\bLine\.command(/Connection.command(/
 s/\b\(Answer\|FencedLock\)\.fieldsOf(/Reply.fieldsOf(/
 s/\b\(Gate\|LocalQueue\)\.WIDTH\b/64/
@@ -25,24 +67,14 @@ s/\b_steps\.RELEASE_WAIT\b/_steps.MAX_RELEASE_WAIT/
 s/\bMOST_BLOCKERS\b/MAX_BLOCKERS/
 s/"KEEP", "LISTENING_PAUSE"/"MAX_KEEP", "MAX_PAUSE"/
 
-# Only tests that are left out need these names.
+# Only a test that is left out needs this name.
 /^from redislock\._native import start_thread$/d
-s/^\(   \|    dead_network\) thousand_waiters$/\1/
-s/: thousandWaiters,$/: (*testing.T).SkipNow,/
-/^import { Timer } from '..\/dist\/time';$/d
 
-# Rust's tests of 0.1.0 count waiters as blocked connections. Waiters now have a position in the queue instead.
-s/\bblocked_clients(client) ==/client.info("redislock_queued").parse::<i64>().unwrap() ==/
-s/\bblocked_clients(&mut \(master\|replica\)) ==/\1.info("redislock_queued").parse::<i64>().unwrap() ==/
-
-# They also expect a holder to have one connection. It has two, so that count lasts only for a moment.
-s/\bclient\.info("connected_clients") == "2"/client.info("connected_clients") != "1"/
-
-# Their impatient callers wait for at most 65 ms, and one must get the lock. A busy machine needs more time for that.
-s/\b1 << random\.u32(4\.\.17)/1 << random.u32(4..21)/
-
-# This test of Java leaves 1.9 s for an opening. Slow openings at its start make the package allow more time.
+# TIMING: This test of Java leaves 1.9 s for an opening, which a busy machine can miss. The test now begins with
+# openings of 1.5 s, after which the package allows more time.
 /void aRequestWithoutAWaitIsRepeatedAfterAnIdleConnectionWasForgotten/,/^    }/ {
 s/Locks remote = behind/proxy.openingMs = 1500; &/
 s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
 }
+
+:0.6.0
