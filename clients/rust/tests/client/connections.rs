@@ -1,11 +1,12 @@
 //! Tests connections that break or fall silent.
 
 use super::nodes::{Nodes, client_on};
-use super::support::{Proxy, Server, now};
+use super::support::{Proxy, Server, in_a_row, now};
 use super::{
     KEY, LONG, SECOND, SHORT, WAIT, client_of, expect_extension, kind_of, release, seat, until,
 };
-use redis_lock_client::ErrorKind;
+use redis_lock_client::{ErrorKind, Guard};
+use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_outlives_closed_connections() {
@@ -101,25 +102,44 @@ async fn a_guarded_command_runs_once_after_a_proxy_has_forgotten_its_connection(
     assert_eq!(client.text("GET count"), "2");
 }
 
+/// After a delay of 250 ms, a release may take another connection, or not be sent at all. A busy
+/// machine can cause that delay, so such a round is repeated. It never counts as a success.
 #[test]
 fn the_releases_after_the_end_of_a_runtime_share_a_connection() {
-    let server = Server::start();
-    let mut client = server.client();
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let locks = client_of(server.port());
-    let acquire = |key: u32| runtime.block_on(locks.lock(key.to_string()).ttl(LONG).acquire());
-    let guards = Vec::from_iter((0..100).map(acquire));
-    drop(runtime);
-    let last_id = || server.client().text("CLIENT INFO");
-    let number = |info: String| info.split(['=', ' ']).nth(1)?.parse::<u32>().ok();
-    let before = number(last_id()).expect("an ID");
-    let start = now();
-    drop(guards);
-    // A server that is silent for 250 ms gets the other releases in another way, or not at all.
-    if start.elapsed() < SECOND / 4 {
-        assert!(number(last_id()) < Some(before + 20));
-        assert!(!client.exists("99"));
+    in_a_row(1, "no release of a round is delayed", || {
+        let server = Server::start();
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let locks = client_of(server.port());
+        let keys = Vec::from_iter((0..100).map(|number| number.to_string()));
+        let acquire = |key: &String| runtime.block_on(locks.lock(key).ttl(LONG).acquire());
+        let guards = Vec::from_iter(keys.iter().map(|key| acquire(key).expect("a free lock")));
+        drop(runtime);
+        let id_before = server.client().number("CLIENT ID");
+        // The delay between a reply and the next release can span two steps.
+        if longest_drop(guards) >= SECOND / 8 {
+            return false;
+        }
+        let mut client = server.client();
+        let connections = client.number("CLIENT ID") - id_before - 1;
+        assert_eq!(connections, 1);
+        for key in &keys {
+            assert!(!client.exists(key), "{key} is still locked");
+        }
+        true
+    });
+}
+
+/// Drops the guards one by one. Returns the duration of the longest step.
+fn longest_drop(guards: Vec<Guard>) -> Duration {
+    let mut longest = Duration::ZERO;
+    let mut start = now();
+    for guard in guards {
+        drop(guard);
+        let end = now();
+        longest = longest.max(end - start);
+        start = end;
     }
+    longest
 }
 
 /// A busy machine can delay any try, so one quick try is enough.
