@@ -1,6 +1,7 @@
 """Checks the rules of a request in one package, with a fake clock and scripted replies."""
 
 import argparse
+import os
 import subprocess
 import sys
 from collections.abc import Callable
@@ -24,7 +25,7 @@ def broken_rules(history: History) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/rules", description=__doc__)
-    parser.add_argument("--runs", type=int, default=200, help="the number of random runs, whose seeds count from 1")
+    parser.add_argument("--runs", type=int, default=200, help="the number of random runs")
     parser.add_argument("--only", metavar="NAME", help="play one seed or scene, and print its history")
     parser.add_argument("puppet", nargs=argparse.REMAINDER, help="the command of the puppet")
     arguments = parser.parse_args()
@@ -33,11 +34,13 @@ def main() -> None:
     if not __debug__:
         parser.error("the rules are assertions, so unset PYTHONOPTIMIZE")
 
+    first_seed = 1 + int(os.environ.get("SEED_OFFSET", 0))  # `make test-release` sets it.
+    seeds = range(first_seed, first_seed + arguments.runs)
     plays: dict[str, Callable[[Stage], History]] = {scene.__name__: scene for scene in SCENES}
     if arguments.only in plays:
         plays = {arguments.only: plays[arguments.only]}
     elif arguments.only is None:
-        plays |= {str(seed): partial(random_run, seed=seed) for seed in range(1, arguments.runs + 1)}
+        plays |= {str(seed): partial(random_run, seed=seed) for seed in seeds}
     elif arguments.only.isdigit():
         plays = {arguments.only: partial(random_run, seed=int(arguments.only))}
     else:
@@ -57,7 +60,7 @@ def main() -> None:
             if broken:
                 puppet.kill()
                 sys.exit("\n".join(f"WRONG with --only {name}: {text}" for text in broken))
-    played = arguments.only or f"{len(SCENES)} scenes and the seeds 1 to {arguments.runs}"
+    played = arguments.only or f"{len(SCENES)} scenes and {arguments.runs} seeds from {first_seed}"
     print(f"ok: {len(RULES)} rules hold for {played}")
 
 

@@ -3,7 +3,7 @@
 //!
 //! | variable  | meaning |
 //! |---|---|
-//! | `SEED`    | the seed, to repeat a run |
+//! | `SEED`    | another seed than the fixed one |
 //! | `TRIALS`  | the number of trials |
 //! | `MINUTES` | how long the campaign runs, instead of a number of trials |
 
@@ -33,7 +33,7 @@ impl Campaign {
     /// Starts a campaign. The environment variables `TRIALS` and `MINUTES` override the argument
     /// `trials`.
     pub fn start(trials: u64) -> Self {
-        let seed = variable("SEED").unwrap_or_else(|| fastrand::u64(..1 << 32));
+        let seed = crate::support::random::seed();
         let minutes = variable("MINUTES").filter(|_| variable::<u64>("TRIALS").is_none());
         Self {
             name: std::thread::current().name().unwrap_or_default().to_owned(),

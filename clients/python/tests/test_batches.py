@@ -88,9 +88,10 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("patient")
 async def test_each_call_gets_its_own_reply(library: Any, setup: Single) -> None:
     crowd = Crowd(library, setup)
+    kinds = random.Random(1)
 
     async def turn(key: str) -> None:
-        kind = random.choice(["free", "taken", "string"])
+        kind = kinds.choice(["free", "taken", "string"])
         if kind == "free":
             return await crowd.turn(key)
         setup.server.call(*(["LOCK.ACQUIRE", key, "other", 60_000] if kind == "taken" else ["SET", key, "text"]))

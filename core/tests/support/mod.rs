@@ -33,8 +33,11 @@ pub fn variable(name: &str) -> Option<u64> {
 }
 
 /// Runs a simulation with each seed, or only with `SEED`. After a failure, prints the command that
-/// repeats it. `test` is a filter that selects only the calling test.
+/// repeats it. `test` is a filter that selects only the calling test. `make test-release` gets
+/// fresh seeds by setting `SEED_OFFSET`.
 pub fn for_each_seed(test: &str, seeds: std::ops::Range<u64>, mut simulate: impl FnMut(u64)) {
+    let offset = variable("SEED_OFFSET").unwrap_or(0);
+    let seeds = seeds.start + offset..seeds.end + offset;
     for seed in variable("SEED").map_or(seeds, |seed| seed..seed + 1) {
         let run = std::panic::AssertUnwindSafe(|| simulate(seed));
         assert!(
