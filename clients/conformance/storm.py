@@ -17,6 +17,8 @@ from zones import SentinelZones
 # The first worker holds this many locks through the whole storm. Their lease outlasts each fault.
 KEPT = 600
 KEPT_TTL_MS = 90_000
+# The packages use this lease for a call without a ttl.
+DEFAULT_TTL_MS = 30_000
 # Somebody else holds this key through the whole storm.
 TAKEN = "{k}taken"
 # Each key with this beginning has only one caller.

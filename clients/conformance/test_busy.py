@@ -4,13 +4,12 @@ Distant replicas give a process a low ceiling, so a backlog needs little CPU tim
 """
 
 import os
-import random
+import shlex
 import signal
 import time
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TypeVar
 
 import pytest
 from crowd import GRACE_S, Call, Crowd
@@ -19,25 +18,18 @@ from scene import LONG, POSITIONS, SUBSCRIPTION, Scene, expect_crowd, start_crow
 from servers import PATIENCE_S, eventually
 from setups import CONNECT_TIMEOUT_MS, Sentinel
 
-# Servers that wait long for a core are not healthy.
-pytestmark = [pytest.mark.urgent, pytest.mark.costly]
+pytestmark = pytest.mark.load
 
-T = TypeVar("T")
 SHORT_WAITS = 0, 200, 1000
 # At this round trip to the replicas, the ceiling of a process is between 40 and 100 locks a second.
 ROUND_TRIP_S = 0.2
 # This many callers keep all connections of a process busy.
 FEW = 50
-# A large crowd gets this share of their locks. With SAMPLE, other tests use the cores, which costs a crowd more.
+# A large crowd gets this share of their locks.
 # Python's threads use 8 to 16 connections, as a race decides. So one of two such workers can have half the ceiling.
-SHARE_OF_A_CROWD = 0.45 if os.environ.get("SAMPLE") or "threads" in os.environ["WORKER"] else 0.8
+SHARE_OF_A_CROWD = 0.45 if "threads" in shlex.split(os.environ["WORKER"]) else 0.8
 # A process that is blocked for this long is past the end of each short wait.
 BLOCKED_MS = 5500
-
-
-def sample(*values: T) -> list[T]:
-    """With SAMPLE, returns only one of the values."""
-    return [random.Random(os.environ["ROTATION"]).choice(values)] if os.environ.get("SAMPLE") else list(values)
 
 
 def distance_replicas(scene: Scene, round_trip_s: float) -> None:
@@ -85,7 +77,6 @@ def count_grants(crowd: Crowd, worker: Process, start: float, end: float) -> int
 
 
 @pytest.mark.setups("single")
-@pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="waits for over a minute")
 def test_opening_after_a_rest(scene: Scene) -> None:
     """Some packages close their connections after a minute. A rare job must not fail because of that."""
     proxy = scene.setup.reroute()
@@ -152,6 +143,7 @@ def test_tries_after_own_releases_in_a_burst(scene: Scene) -> None:
 
 
 @pytest.mark.setups("sentinel")
+@pytest.mark.timed
 def test_cancelled_burst_leaves_no_backlog(scene: Scene) -> None:
     """The server would need 10 s to grant all these locks. A single new caller could find the one free connection."""
     distance_replicas(scene, ROUND_TRIP_S)
@@ -205,7 +197,8 @@ def test_burst_of_guarded_writes(scene: Scene) -> None:
 
 
 @pytest.mark.setups("sentinel")
-@pytest.mark.parametrize("wait", sample(0, 1000))
+@pytest.mark.parametrize("wait", [0, 1000])
+@pytest.mark.timed
 def test_crowd_that_loops(scene: Scene, wait: int) -> None:
     """Both crowds run at the same time, so a busy machine delays both."""
     distance_replicas(scene, ROUND_TRIP_S)
@@ -219,7 +212,8 @@ def test_crowd_that_loops(scene: Scene, wait: int) -> None:
 
 
 @pytest.mark.setups("sentinel")
-@pytest.mark.parametrize("ending", sample("wait=0", "wait=1000", "cancel=1000"))
+@pytest.mark.parametrize("ending", ["wait=0", "wait=1000", "cancel=1000"])
+@pytest.mark.timed
 def test_steady_traffic_through_a_stall(scene: Scene, ending: str) -> None:
     stall_s, recovery_s, watch_s = 3, 5, 4
     name, limit = ending.split("=")
@@ -295,7 +289,8 @@ def test_replies_that_arrive_while_the_process_is_blocked(scene: Scene) -> None:
 
 
 @pytest.mark.setups("sentinel")
-@pytest.mark.parametrize("outage", sample("master", "replicas"))
+@pytest.mark.parametrize("outage", ["master", "replicas"])
+@pytest.mark.timed
 def test_backlog_ends_in_an_outage(scene: Scene, outage: str) -> None:
     """Without replicas, the master withholds each grant for a second, and then refuses. It still answers the rest."""
     assert isinstance(scene.setup, Sentinel)

@@ -31,6 +31,7 @@ def close(scene: Scene, worker: Process, *lines: str) -> dict[str, float]:
     return times
 
 
+@pytest.mark.setups("cluster", "single", "sentinel", "distant")
 @SIGNALS
 def test_signal_in_work(scene: Scene, name: str) -> None:
     holder = scene.holder()
@@ -39,6 +40,7 @@ def test_signal_in_work(scene: Scene, name: str) -> None:
     scene.expect_free()
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 @SIGNALS
 def test_signal_in_wait(scene: Scene, name: str) -> None:
     scene.take()
@@ -64,6 +66,7 @@ def test_end_during_the_first_request(scene: Scene, ending: str) -> None:
     scene.expect_empty_queue()
 
 
+@pytest.mark.setups("distant", "single", "sentinel", "cluster")
 def test_end_of_main(scene: Scene) -> None:
     holder = scene.holder()
     holder.send("exit")
@@ -71,12 +74,14 @@ def test_end_of_main(scene: Scene) -> None:
     scene.expect_free()
 
 
+@pytest.mark.setups("cluster", "single", "sentinel", "distant")
 def test_close_in_wait(scene: Scene) -> None:
     scene.take()
     close(scene, scene.waiter(), "closed", "result error")
     scene.expect_empty_queue()
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 def test_close_in_work(scene: Scene) -> None:
     holder = scene.holder()
     scene.provoke_extension()

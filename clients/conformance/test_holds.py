@@ -11,7 +11,6 @@ from scene import (
     EXPIRING,
     EXTENDED,
     LONG,
-    NEAR,
     NOTICE_S,
     Scene,
     acquire,
@@ -35,6 +34,7 @@ def sleep_until_nearly_expired(scene: Scene, longest_ms: int = 3 * EXPIRING) -> 
         time.sleep(min(left_s, 1))
 
 
+@pytest.mark.setups("cluster", "single", "sentinel", "distant")
 @pytest.mark.parametrize("command", ["DEL k", "FLUSHALL"])
 def test_deleted(scene: Scene, command: str) -> None:
     worker = scene.holder()
@@ -52,6 +52,7 @@ def test_forgotten(scene: Scene) -> None:
     expect_loss(worker)
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 def test_expired(scene: Scene) -> None:
     worker = scene.holder(ttl=EXPIRING)
     worker.process.send_signal(signal.SIGSTOP)
@@ -95,6 +96,7 @@ def test_release_finds_an_unheard_loss(scene: Scene, command: str) -> None:
     assert scene.server.call("EXISTS", "k")
 
 
+@pytest.mark.setups("cluster", "single", "sentinel", "distant")
 def test_several_keys(scene: Scene) -> None:
     keys = "{k}a", "{k}b"
     worker = scene.worker(",".join(keys), ttl=LONG)
@@ -115,7 +117,7 @@ def test_several_keys(scene: Scene) -> None:
     scene.expect_free("{k}a")
 
 
-@pytest.mark.setups("single", "distant")
+@pytest.mark.setups("distant", "single")
 def test_deleted_after_a_restart(scene: Scene) -> None:
     worker = scene.holder("a,b")
     scene.server.call("SAVE")
@@ -126,6 +128,7 @@ def test_deleted_after_a_restart(scene: Scene) -> None:
     expect_loss(worker)
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_slow_server(scene: Scene) -> None:
     worker = scene.holder(ttl=12_000)
     scene.server.freeze()
@@ -137,6 +140,7 @@ def test_slow_server(scene: Scene) -> None:
     assert scene.counter("expired_leases") == 0
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 @pytest.mark.parametrize("fault", [Server.freeze, Server.kill])
 def test_silent_server(scene: Scene, fault: Callable[[Server], None]) -> None:
     worker = scene.holder(ttl=EXPIRING)
@@ -145,7 +149,7 @@ def test_silent_server(scene: Scene, fault: Callable[[Server], None]) -> None:
     expect_stop_before_expiry(worker)
 
 
-@NEAR  # The scenario has a proxy of its own.
+@pytest.mark.setups("cluster", "single", "sentinel")  # The scenario has a proxy of its own.
 def test_dead_network(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     worker = scene.holder(ttl=EXPIRING)
@@ -155,7 +159,7 @@ def test_dead_network(scene: Scene) -> None:
     expect_stop_before_expiry(worker)
 
 
-@NEAR  # The scenario has a proxy of its own.
+@pytest.mark.setups("single", "sentinel", "cluster")  # The scenario has a proxy of its own.
 @pytest.mark.parametrize("command", ["acquire", "extend"])
 def test_late_reply(scene: Scene, command: str) -> None:
     proxy = scene.setup.reroute()
@@ -168,7 +172,7 @@ def test_late_reply(scene: Scene, command: str) -> None:
     expect_stop_before_expiry(worker)
 
 
-@NEAR  # The scenario has a proxy of its own.
+@pytest.mark.setups("single", "sentinel", "cluster")  # The scenario has a proxy of its own.
 def test_late_grant(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     proxy.slow_after, proxy.delay_s = rb"LOCK\.", 0.6
@@ -185,6 +189,7 @@ def test_late_grant(scene: Scene) -> None:
     assert scene.calls("acquire") > requests
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_silent_release(scene: Scene) -> None:
     worker = scene.holder()
     scene.server.freeze()
@@ -212,6 +217,7 @@ def test_unconfirmed_release(scene: Scene, is_demoted: bool) -> None:
     expect_crowd(worker, 1)
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_loss_says_why(scene: Scene) -> None:
     worker = scene.holder(ttl=EXPIRING)
     scene.server.call("ACL", "SETUSER", scene.setup.user, "-lock.extend", "-lock.mextend")
@@ -219,6 +225,7 @@ def test_loss_says_why(scene: Scene) -> None:
     assert "no permissions" in expect_loss(worker)
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 def test_at_least(scene: Scene) -> None:
     start = time.monotonic()
     first = scene.holder(ttl=30_000, wait=0, at_least=LONG)
@@ -240,6 +247,7 @@ def test_at_least(scene: Scene) -> None:
     scene.expect_free("{k}long")
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_at_least_paused(scene: Scene) -> None:
     worker = scene.holder(ttl=EXPIRING, wait=0, at_least=LONG)
     worker.process.send_signal(signal.SIGSTOP)
@@ -275,7 +283,7 @@ def test_at_most(scene: Scene, ttl: int) -> None:
     assert any(str(ttl) not in words for _, words in latest), "the last lease is a full one"
 
 
-@pytest.mark.setups("single", "cluster")
+@pytest.mark.setups("cluster", "single")
 def test_at_most_limits_a_hand_over(scene: Scene) -> None:
     def keep_times() -> list[int]:
         return [int(words[words.index("QUEUE") + 1]) for _, words in scene.requests() if "QUEUE" in words]

@@ -10,11 +10,9 @@ from scene import LONG, POSITIONS, Scene, acquire, expect_crowd, finish, start_c
 from servers import PATIENCE_S, eventually
 from setups import Sentinel
 
-LARGE = pytest.mark.skipif(bool(os.environ.get("SAMPLE")), reason="needs a core for a minute")
-
 
 @pytest.mark.setups("single", "sentinel")  # The client of a cluster needs a reply before the package begins.
-@pytest.mark.urgent
+@pytest.mark.timed
 def test_first_opening_counts_once(scene: Scene) -> None:
     timeout_s = 8
     network = Network(scene.setup)
@@ -33,7 +31,7 @@ def test_first_opening_counts_once(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-@pytest.mark.urgent
+@pytest.mark.timed
 def test_short_wait_whose_new_connection_falls_silent(scene: Scene) -> None:
     """The package gives up that connection shortly before the limit Time. A last request must not exceed the limit."""
     proxy = scene.setup.reroute()
@@ -86,7 +84,7 @@ def test_cancelled_waits_cost_no_connections(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-@pytest.mark.urgent
+@pytest.mark.load
 def test_replies_to_cancelled_requests_are_no_silence(scene: Scene) -> None:
     callers = 400
     network = Network(scene.setup)
@@ -131,7 +129,7 @@ def test_local_queue(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 @pytest.mark.parametrize("ending", ["wait", "cancel"])
-@pytest.mark.urgent  # A waiter without a core loses its position after 5 s.
+@pytest.mark.load  # A waiter without a core loses its position after 5 s.
 def test_newcomers_pass_the_local_queue_after_a_caller_has_given_up(scene: Scene, ending: str) -> None:
     """Otherwise short waits run out soon after the local queue, and the process gets no turns beside another one."""
     worker = scene.worker()
@@ -156,7 +154,7 @@ def test_newcomers_pass_the_local_queue_after_a_caller_has_given_up(scene: Scene
 
 
 @pytest.mark.setups("single")
-@pytest.mark.urgent
+@pytest.mark.load
 def test_callers_keep_their_order_after_a_grant(scene: Scene) -> None:
     worker = scene.worker()
     scene.take()
@@ -194,7 +192,7 @@ def test_one_round_trip_can_fill_a_large_limit(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-@pytest.mark.urgent
+@pytest.mark.load
 def test_holder_passes_waiters(scene: Scene) -> None:
     """The server needs 15 s to answer each waiter once. That is longer than the holder's lease."""
     waiters = 500
@@ -218,10 +216,8 @@ def test_holder_passes_waiters(scene: Scene) -> None:
     assert scene.calls("acquire") - requests < waiters / 2, "the release has waited behind the requests"
 
 
-@LARGE
-@pytest.mark.urgent
-@pytest.mark.exclusive
 @pytest.mark.setups("sentinel")
+@pytest.mark.timed
 def test_many_held_locks(scene: Scene) -> None:
     assert isinstance(scene.setup, Sentinel)
     count, ttl_s, round_trip_s = int(os.environ.get("HELD", 10_000)), 30, 0.004

@@ -10,6 +10,7 @@ from scene import BRIEF_S, LONG, Scene, expect_crowd, finish, nest, start_crowd,
 from servers import eventually
 
 
+@pytest.mark.setups("cluster", "single", "sentinel", "distant")
 def test_deadlock(scene: Scene) -> None:
     alice, bob = scene.holder("{k}a"), scene.holder("{k}b")
     alice.send("lock key={k}b")
@@ -23,6 +24,7 @@ def test_deadlock(scene: Scene) -> None:
     eventually("both locks are free", lambda: scene.server.call("DBSIZE") == 0)
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_nested_same_key(scene: Scene) -> None:
     worker = scene.holder()
     token = scene.hold()["token"]
@@ -33,6 +35,7 @@ def test_nested_same_key(scene: Scene) -> None:
     finish(worker)
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 def test_nested_shared(scene: Scene) -> None:
     worker = scene.holder(shared=1)
     token = scene.hold()["token"]
@@ -68,7 +71,7 @@ def test_nested_tasks_take_turns(scene: Scene) -> None:
     finish(worker)
 
 
-@pytest.mark.setups("single", "distant")
+@pytest.mark.setups("distant", "single")
 def test_nested_after_giving_up(scene: Scene) -> None:
     worker = scene.holder("outer")
     scene.take()
@@ -82,6 +85,7 @@ def test_nested_after_giving_up(scene: Scene) -> None:
     finish(worker)
 
 
+@pytest.mark.setups("single", "sentinel", "cluster", "distant")
 def test_nested_twice(scene: Scene) -> None:
     worker = scene.holder()
     owner = scene.hold()["owner"]

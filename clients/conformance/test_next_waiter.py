@@ -62,6 +62,7 @@ def blocked_waiter(scene: Scene) -> Process:
     return waiter
 
 
+@pytest.mark.setups("sentinel", "single", "cluster", "distant")
 def test_next_waiter_gets_its_grant_as_a_reply(scene: Scene) -> None:
     requests: list[list[bytes]] = []
     lengthen_blocks(scene, requests)
@@ -92,7 +93,7 @@ def test_next_waiter_gets_its_grant_as_a_reply(scene: Scene) -> None:
         eventually(f"a blocked request gets {lock}", partial(take_turn, lock, mode), 3 * PATIENCE_S)
 
 
-@pytest.mark.setups("single", "cluster")  # In a cluster, a holder has another channel than a waiter.
+@pytest.mark.setups("cluster", "single")  # In a cluster, a holder has another channel than a waiter.
 def test_next_waiter_hears_of_a_loss(scene: Scene) -> None:
     lengthen_blocks(scene)
     scene.take()
@@ -140,7 +141,7 @@ def test_next_waiter_gives_up(scene: Scene, ending: str) -> None:
     scene.expect_free()
 
 
-@pytest.mark.setups("sentinel", "cluster")  # One server has no replica.
+@pytest.mark.setups("cluster", "sentinel")  # One server has no replica.
 def test_next_waiter_in_a_failover(scene: Scene) -> None:
     setup = scene.setup
     assert isinstance(setup, Sentinel | Cluster)
@@ -230,7 +231,6 @@ def test_next_waiter_with_at_most_does_not_block(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 @pytest.mark.module(str(RELEASED))
-@pytest.mark.skipif(not RELEASED.exists(), reason="`scripts/released 0.1.0-early` builds the module")
 def test_next_waiter_on_a_released_module(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     scene.take()

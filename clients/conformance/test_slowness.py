@@ -7,7 +7,7 @@ import pytest
 from scene import LONG, Scene, acquire, finish
 
 
-@pytest.mark.setups("single", "distant")  # With TLS the handshake is slow, and without it the first command.
+@pytest.mark.setups("distant", "single")  # With TLS the handshake is slow, and without it the first command.
 def test_slow_connections(scene: Scene) -> None:
     scene.setup.open_slowly(5)  # One lost reply of a name server costs this time.
     workers = {"patient": scene.asker("patient", ttl=LONG), "hasty": scene.asker("hasty", ttl=LONG, wait=0)}

@@ -3,23 +3,19 @@
 import math
 import os
 import time
-import zlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 from crowd import Call
 from network import Command
 from processes import Process
-from scene import Scene
+from scene import LONG, Scene
 from setups import CONNECT_TIMEOUT_MS
-from storm import KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Phase, Storm
+from storm import DEFAULT_TTL_MS, KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Phase, Storm
 
-FIRST_SEED = int(os.environ.get("SEED") or zlib.crc32(os.environ["ROTATION"].encode()))
+FIRST_SEED = int(os.environ.get("SEED") or 1 + int(os.environ.get("SEED_OFFSET", 0)))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
-# The setup with zones has the most faults, so it is the one that always runs.
-RUNS_MORE = os.environ.get("SETUPS") or os.environ.get("EVERYTHING")
-SETUPS = ["zones", "single", "sentinel", "cluster"] if RUNS_MORE else ["zones"]
 
 # A call may send this many commands, and more for each second of its life.
 COMMANDS_OF_A_CALL = 4
@@ -37,10 +33,9 @@ REST_S = 15
 QUIET_S = 4
 
 
-@pytest.mark.setups(*SETUPS)
+@pytest.mark.setups("zones", "single", "sentinel", "cluster")  # The first one has the most faults.
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.urgent
-@pytest.mark.traffic
+@pytest.mark.timed
 def test_storm(scene: Scene, seed: int) -> None:
     storm = Storm(scene, seed)
     try:
@@ -63,6 +58,39 @@ def test_storm(scene: Scene, seed: int) -> None:
         raise AssertionError("\n".join([f"SEED={seed} SETUPS={scene.setup.name}", *report]))
 
 
+class ForgetfulStorm(Storm):
+    """Its only fault is that the server ends a hold during the work, and grants the lock to the other worker."""
+
+    def __init__(self, scene: Scene, ttl: int) -> None:
+        super().__init__(scene, FIRST_SEED)
+        self.ttl = ttl
+
+    def choose_faults(self) -> list[Callable[[], None]]:
+        return []
+
+    def recover(self) -> None:
+        super().recover()
+        first_worker, second_worker = self.crowd.workers
+        first = self.crowd.call(first_worker, "{k}planted", work=LONG, ttl=self.ttl)
+        self.crowd.expect("held", first)
+        owner = self.scene.hold(first.key)["owner"]
+        self.scene.server.call("LOCK.RELEASE", first.key, owner)
+        self.crowd.expect("result", self.crowd.call(second_worker, first.key))
+        self.scene.notify(owner)  # The first holder learns of its loss, and ends as lost.
+
+
+@pytest.mark.setups("single")
+@pytest.mark.parametrize("ttl", [DEFAULT_TTL_MS, KEPT_TTL_MS])
+@pytest.mark.timed
+def test_control_with_two_holders_in_a_storm(scene: Scene, ttl: int) -> None:
+    storm = ForgetfulStorm(scene, ttl)
+    storm.run()
+    findings = list(check_holders(storm))
+    assert all("{k}planted" in finding for finding in findings)
+    assert sum("overlaps" in finding for finding in findings) == 1
+    assert sum("outlasts each fault" in finding for finding in findings) == (ttl == KEPT_TTL_MS)
+
+
 def write_history(storm: Storm) -> None:
     numbers = {id(link): f"{tap.port}/{n}" for tap in storm.network.taps.values() for n, link in enumerate(tap.links)}
     events = [(it.at, f"{numbers.get(id(it.link))} {' '.join(it.words)}") for it in storm.network.commands]
@@ -83,15 +111,30 @@ def commands_by_name(storm: Storm) -> dict[str, list[Command]]:
     return commands
 
 
+def ttl_ms(call: Call) -> int:
+    return call.options.get("ttl", DEFAULT_TTL_MS)
+
+
+def may_overlap(earlier: Call, later: Call) -> bool:
+    """On a busy machine, a holder may stop late after its lease has expired. test_holds.py checks that moment.
+
+    A holder whose hold has vanished also ends as lost. But no lease expires within a ttl of its request.
+    """
+    if "shared" in earlier.options and "shared" in later.options:
+        return True
+    first_expiry = earlier.times["asks"] + ttl_ms(earlier) / 1000
+    return earlier.outcome.startswith("lost") and later.times["held"] >= first_expiry
+
+
 def check_holders(storm: Storm) -> Iterator[str]:
-    """A holder that was told of its loss may have stopped late on a busy machine. test_holds.py checks that moment."""
     earlier: dict[str, list[Call]] = defaultdict(list)
     for call in sorted((it for it in storm.crowd.calls if it.token), key=lambda it: it.token):
         if call.key == TAKEN:
             yield f"One holder: {call} has got the lock of somebody else"
+        if call.outcome.startswith("lost") and ttl_ms(call) >= KEPT_TTL_MS:
+            yield f"One holder: {call} has lost a lease that outlasts each fault"
         for other in earlier[call.key]:
-            may_overlap = other.outcome.startswith("lost") or ("shared" in call.options and "shared" in other.options)
-            if other.token == call.token or (not may_overlap and other.times["done"] > call.times["held"]):
+            if other.token == call.token or (other.times["done"] > call.times["held"] and not may_overlap(other, call)):
                 yield f"One holder: {call} overlaps {other}"
         earlier[call.key].append(call)
 

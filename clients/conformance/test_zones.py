@@ -10,9 +10,8 @@ from servers import PATIENCE_S, Server, eventually
 from setups import replicate
 from zones import SentinelZones, Zones
 
-BOTH = pytest.mark.setups("zones", "cluster-zones")
-SENTINELS = pytest.mark.setups("zones")
 HELD = 100
+KEYS = [f"{{k}}kept{number}" for number in range(HELD)]
 # The first extension comes after the failover. A busy machine may delay it by 30 s.
 TTL_MS = 45_000
 # The reply of a silent sentinel counts for this long.
@@ -29,17 +28,23 @@ def keeper(scene: Scene, ttl: int = TTL_MS) -> Process:
 
 
 def expect_new_lock(scene: Scene, worker: Process) -> None:
-    acquire(worker, key="{k}new")
-    assert scene.server.call("EXISTS", "{k}new"), "another server has granted the lock"
+    acquire(worker, key="{k}new", name="worker")
+    owners = [hold["owner"] for hold in scene.server.call("LOCK.INFO", "{k}new")["held-by"]]
+    assert any(":worker:" in owner for owner in owners), "another server has granted the lock"
     release(worker)
     scene.expect_free("{k}new")
 
 
-def expect_survival(scene: Scene, worker: Process) -> None:
+def tokens(scene: Scene) -> list[int]:
+    return [scene.hold(key)["token"] for key in KEYS]
+
+
+def expect_survival(scene: Scene, worker: Process, tokens_before: list[int]) -> None:
     """The holders must find the new master by themselves, so the new lock comes last."""
 
     def are_extended() -> bool:
-        return all(lease_ms(scene.hold(f"{{k}}kept{number}")) > TTL_MS + 500 for number in range(HELD))
+        assert tokens(scene) == tokens_before, "a lock has another holder"
+        return all(lease_ms(scene.hold(key)) > TTL_MS + 500 for key in KEYS)
 
     eventually("all leases are extended on the new master", are_extended, TTL_MS / 1000)
     expect_new_lock(scene, worker)
@@ -47,58 +52,102 @@ def expect_survival(scene: Scene, worker: Process) -> None:
 
 def expect_no_loss(scene: Scene, worker: Process) -> None:
     worker.send("drop")
-    assert worker.read("dropped lost=") == "0"
+    assert worker.read("dropped lost=") == "0", "the worker has lost a lock"
     eventually("the locks are free", lambda: not scene.server.call("KEYS", "{k}kept*"))
+
+
+def stop_confirming(scene: Scene) -> None:
+    for server in scene.setup.data_servers():
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
 
 
 def lock_commands(server: Server) -> list[str]:
     return [name for name in server.client.info("commandstats") if name.lower().startswith("cmdstat_lock.")]
 
 
-@BOTH
-@pytest.mark.costly
+@pytest.mark.setups("zones", "cluster-zones")
 def test_cut_zone_whose_master_lives(scene: Scene) -> None:
     assert isinstance(scene.setup, Zones)
     worker = keeper(scene)
+    before = tokens(scene)
     old = scene.setup.cut_off()
     scene.setup.promote_outside()
-    expect_survival(scene, worker)
+    expect_survival(scene, worker, before)
     expect_no_loss(scene, worker)
     assert old.call("ROLE")[0] == "master", "the zone is not cut off"
 
 
-@BOTH
-@pytest.mark.costly
+@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.load
 def test_cut_zone_whose_master_dies(scene: Scene) -> None:
     assert isinstance(scene.setup, Zones)
     worker = keeper(scene)
+    before = tokens(scene)
     scene.setup.kill(scene.setup.cut_off())
     scene.setup.promote_outside()
-    expect_survival(scene, worker)
+    expect_survival(scene, worker, before)
     expect_no_loss(scene, worker)
 
 
-@BOTH
-@pytest.mark.costly
+@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.load
 def test_cut_zone_heals(scene: Scene) -> None:
     assert isinstance(scene.setup, Zones)
     worker = keeper(scene)
+    before = tokens(scene)
     scene.setup.cut_off()
     scene.setup.promote_outside()
-    expect_survival(scene, worker)
+    expect_survival(scene, worker, before)
     scene.setup.heal()
     scene.provoke_extension("{k}kept0")
     expect_new_lock(scene, worker)
     expect_no_loss(scene, worker)
 
 
-@SENTINELS
+@pytest.mark.setups("zones", "cluster-zones")
+def test_control_with_a_new_master_that_forgets_a_hold(scene: Scene) -> None:
+    assert isinstance(scene.setup, Zones)
+    worker = keeper(scene)
+    before = tokens(scene)
+    scene.setup.cut_off()
+    scene.setup.promote_outside()
+    scene.server.call("LOCK.RELEASE", KEYS[-1], scene.hold(KEYS[-1])["owner"])
+    scene.take(KEYS[-1])
+    with pytest.raises(AssertionError, match="a lock has another holder"):
+        expect_survival(scene, worker, before)
+
+
+@pytest.mark.setups("zones")
+def test_control_with_a_lost_lock(scene: Scene) -> None:
+    worker = keeper(scene)
+    scene.server.call("DEL", KEYS[-1])
+    with pytest.raises(AssertionError, match="the worker has lost a lock"):
+        expect_no_loss(scene, worker)
+
+
+@pytest.mark.setups("zones")
+def test_control_with_a_worker_in_the_cut_zone(scene: Scene) -> None:
+    """Only the sentinel in the cut zone lives, so the old master grants a lock that the new one has granted too."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    stop_confirming(scene)
+    old = setup.cut_off()
+    setup.promote_outside()
+    for sentinel in setup.outside:
+        setup.kill(sentinel)
+    scene.take("{k}new")
+    old.call("CONFIG", "RESETSTAT")
+    with pytest.raises(AssertionError, match="another server has granted the lock"):
+        expect_new_lock(scene, scene.worker())
+    assert lock_commands(old)
+
+
+@pytest.mark.setups("zones")
 def test_no_way_back_to_a_cut_zone(scene: Scene) -> None:
     """Without confirmed grants, the old master grants each lock a second time, and no error reveals that."""
     setup = scene.setup
     assert isinstance(setup, SentinelZones)
-    for server in setup.data_servers():
-        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+    stop_confirming(scene)
     holder, idle, unused = scene.holder("{k}held"), scene.worker(), scene.worker()
     expect_new_lock(scene, idle)
     replicate(scene.server, 2)  # A release that the cut swallows would leave the key locked.
@@ -124,8 +173,8 @@ def test_no_way_back_to_a_cut_zone(scene: Scene) -> None:
     assert not lock_commands(old)
 
 
-@SENTINELS
-@pytest.mark.costly
+@pytest.mark.setups("zones")
+@pytest.mark.load
 def test_operator_resets_the_epochs(scene: Scene) -> None:
     """One sentinel dies with the largest epoch, so it never takes its reply back."""
     setup = scene.setup
@@ -142,8 +191,8 @@ def test_operator_resets_the_epochs(scene: Scene) -> None:
     assert scene.calls("extend"), "the new master has not reported the loss"
 
 
-@SENTINELS
-@pytest.mark.costly
+@pytest.mark.setups("zones")
+@pytest.mark.timed
 def test_silent_sentinel_delays_few_locks(scene: Scene) -> None:
     assert isinstance(scene.setup, SentinelZones)
     worker = scene.worker()
@@ -163,8 +212,8 @@ def test_silent_sentinel_delays_few_locks(scene: Scene) -> None:
     within(0.2, time_of_a_lock)
 
 
-@SENTINELS
-@pytest.mark.costly
+@pytest.mark.setups("zones")
+@pytest.mark.load
 def test_denied_epoch(scene: Scene) -> None:
     """Python needs neither of the two commands."""
     setup = scene.setup
@@ -183,7 +232,8 @@ def test_denied_epoch(scene: Scene) -> None:
     finish(worker)
 
 
-@BOTH
+@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.load
 @pytest.mark.skipif(not os.environ.get("FIGURES"), reason="measures the figures of RESULTS.md")
 def test_figures_of_a_cut_zone(scene: Scene) -> None:
     """The failover is automatic, and the lease is the default one."""
