@@ -23,6 +23,7 @@ from pathlib import Path
 from processes import Process
 from servers import PATIENCE_S, ROOT
 from site_under_test import SHELL_LIMIT_S, Site
+from tiers import TIER
 
 HERE = Path(__file__).parent
 SUITES = os.environ.get("SUITES", "trixie").split()
@@ -68,12 +69,12 @@ def ruby_clients(suite: str) -> list[str]:
 
 
 def holders(*examples: str) -> list[Holder]:
-    """With SAMPLE, the stores for the frameworks get one client in each suite, because they only call Locks.php."""
+    """In .ci/run, the stores for the frameworks get one client in each suite, because they only call Locks.php."""
     found = []
     for number, suite in enumerate(SUITES):
         for example in examples:
             clients = ruby_clients(suite) if example == "ruby" else ["phpredis", "predis"]
-            if os.environ.get("SAMPLE") and example in ("symfony", "laravel"):
+            if TIER == "merge" and example in ("symfony", "laravel"):
                 clients = [clients[number % 2]]
             found += [Holder(suite, example, client) for client in clients]
     return found
@@ -86,6 +87,11 @@ def program(suite: str, name: str) -> str:
 def ask(worker: Process, line: str, start: str) -> str:
     worker.send(line)
     return worker.read(start)
+
+
+def share_locks(words: list[bytes]) -> list[bytes]:
+    """A fault for the controls. A proxy with this rewrite lets all callers hold a lock at the same time."""
+    return [*words, b"SHARED"] if words[0] == b"LOCK.ACQUIRE" else words
 
 
 def output(*command: str) -> str:

@@ -4,7 +4,8 @@ import signal
 import threading
 
 import pytest
-from scene import LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, holders
+from proxy import Rewrite
+from scene import LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, holders, share_locks
 from servers import PATIENCE_S, eventually
 from site_under_test import Site
 
@@ -137,18 +138,31 @@ def test_a_restart_without_data_ends_the_hold(site: Site, holder: Holder) -> Non
     ask(alice, "lock k", "held")
 
 
-def test_workers_count_exactly_through_a_restart(site: Site, holder: Holder) -> None:
+def count_through_a_restart(site: Site, holder: Holder, fault: Rewrite | None = None) -> int:
+    """Three workers add 1 to a counter, 20 times each. Returns the counter."""
     server = site.use("appendonly yes", "appendfsync always")
-    proxy = site.add_proxy()
+    proxy = site.add_proxy(fault)
     proxy.lose_replies(rb"MSET", 3)
     proxy.round_trip_s = 0.005  # The workers must not finish before the restart.
     settings = Settings(ttl=SHORT_S, wait=LOSS_TIMEOUT_S / 2, timeout=LOSS_TIMEOUT_S)
     workers = [holder.start(site, proxy.port, settings) for _ in range(3)]
+    # Workers that start one after the other would need no lock, so they all begin in the queue.
+    server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
     for worker in workers:
         worker.send("count 20")
+    eventually("they all wait", lambda: server.waiters("k") == len(workers))
+    server.call("LOCK.RELEASE", "k", "bob")
     eventually("they count", lambda: int(server.call("GET", "{k}:count") or 0) >= 10)
     server.kill()
     assert server.start()
     for worker in workers:
         worker.read("ok", limit_s=4 * PATIENCE_S)
-    assert server.call("GET", "{k}:count") == "60"
+    return int(server.call("GET", "{k}:count"))
+
+
+def test_workers_count_exactly_through_a_restart(site: Site, holder: Holder) -> None:
+    assert count_through_a_restart(site, holder) == 60
+
+
+def test_control_with_several_holders_loses_counts(site: Site, holder: Holder) -> None:
+    assert count_through_a_restart(site, holder, fault=share_locks) < 60

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 import redis
-from scene import SHORT_S, blocks, output
+from proxy import Rewrite
+from scene import SHORT_S, blocks, output, share_locks
 from servers import eventually
 from site_under_test import Site
 
@@ -128,9 +129,10 @@ hold("k", work)"""
     assert int(output(sys.executable, "-c", code)) == is_held
 
 
-def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Site) -> None:
+def count_through_a_crash(site: Site, fault: Rewrite | None = None) -> int:
+    """Each of 400 jobs adds 1 to a counter. Returns the counter."""
     server = site.use("appendonly yes", "appendfsync always")
-    proxy = site.add_proxy()
+    proxy = site.add_proxy(fault)
     proxy.lose_replies(rb"MSET", 5)
     hold = load_hold(proxy.port, SHORT_S)
 
@@ -153,4 +155,12 @@ def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Sit
         server.kill()
         assert server.start()
         assert len(list(jobs)) == 400
-    assert server.call("GET", "page:{7}:visits") == "400"
+    return int(server.call("GET", "page:{7}:visits"))
+
+
+def test_a_mark_makes_the_count_exact_through_lost_replies_and_a_crash(site: Site) -> None:
+    assert count_through_a_crash(site) == 400
+
+
+def test_control_with_several_holders_loses_counts(site: Site) -> None:
+    assert count_through_a_crash(site, fault=share_locks) < 400
