@@ -125,14 +125,8 @@ async def work_async(locks: AsyncLocks) -> None:
                 raise
 
 
-def expect_threads(count: int) -> None:
-    """Each thread that waits for the interpreter wakes up at this interval. Hundreds can take all cores."""
-    sys.setswitchinterval(0.2 if count >= 300 else 0.005)
-
-
 async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
     counts = dict.fromkeys(["ok", "taken", "lost", "cancelled", "error"], 0)
-    expect_threads(int(given["callers"]))
 
     def turn(locks: Locks, key: str, limit: float | None) -> None:
         with locks.lock(key, wait=limit) as hold:  # Nothing else cancels the wait of a thread.
@@ -248,7 +242,6 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
             elif line[0] == "call" and loop:
                 asyncio.run_coroutine_threadsafe(call_async(locks, line[1:]), loop)
             elif line[0] == "call":
-                expect_threads(threading.active_count())
                 threading.Thread(target=call, args=[locks, line[1:]], daemon=True).start()
             elif line[0] == "keep":
                 keep(locks, line[1:], settle)
