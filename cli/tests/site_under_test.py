@@ -11,6 +11,7 @@ import pytest
 from processes import Process
 from proxy import Proxy, Rewrite
 from servers import ROOT, Server, eventually, free_port
+from tiers import require
 
 PROGRAM = os.environ.get("REDIS_LOCK_PROGRAM", str(ROOT / "target/debug/redis-lock"))
 # Some lines compute for seconds, and a busy machine makes them twenty times as slow.
@@ -19,6 +20,13 @@ SHELL_LIMIT_S = 300
 
 def url(*servers: Server, scheme: str = "redis") -> str:
     return f"{scheme}://" + ",".join(f"127.0.0.1:{server.port}" for server in servers)
+
+
+def choose_server(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    """Makes the further servers of a test use a program from target/servers."""
+    program = ROOT / "target/servers" / name
+    require(program.exists(), f"`make servers` has not downloaded {name}")
+    monkeypatch.setenv("REDIS_SERVER", str(program))
 
 
 def is_running(pid: int) -> bool:

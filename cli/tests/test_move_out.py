@@ -8,7 +8,7 @@ import pytest
 import redis
 from moving import DEBUG, damaging_proxy, dump, is_writable
 from servers import Server
-from site_under_test import SHELL_LIMIT_S, Site, url
+from site_under_test import SHELL_LIMIT_S, Site, choose_server, url
 
 KEYS = int(os.environ.get("KEYS", "5000"))
 
@@ -147,10 +147,16 @@ def test_a_copy_that_differs_is_no_success(site: Site, change: str) -> None:
     assert is_writable(old)
 
 
-def test_keys_and_fields_that_expire_during_the_move(site: Site) -> None:
-    old, new = site.server, site.add(module=False)
-    if not old.call("COMMAND LIST", "FILTERBY", "PATTERN", "hpexpire"):
-        pytest.skip("this server has no TTLs for fields")
+def servers_with(command: str, site: Site, monkeypatch: pytest.MonkeyPatch) -> tuple[Server, Server]:
+    """Returns an old and a new server that have the command."""
+    if not site.server.call("COMMAND LIST", "FILTERBY", "PATTERN", command):
+        choose_server(monkeypatch, "redis-8.8")
+        site.use()
+    return site.server, site.add(module=False)
+
+
+def test_keys_and_fields_that_expire_during_the_move(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    old, new = servers_with("hpexpire", site, monkeypatch)
     old.client.hset("hash", mapping={str(number): number for number in range(3000)})
     old.call("HEXPIRE", "hash", 3600, "FIELDS", 1, 0)
     script = """for n = 1, 2999 do
@@ -164,10 +170,8 @@ def test_keys_and_fields_that_expire_during_the_move(site: Site) -> None:
     assert new.call("HPEXPIRETIME", "hash", "FIELDS", 1, 0) == old.call("HPEXPIRETIME", "hash", "FIELDS", 1, 0)
 
 
-def test_a_vector_set(site: Site) -> None:
-    old, new = site.server, site.add(module=False)
-    if not old.call("COMMAND LIST", "FILTERBY", "PATTERN", "vadd"):
-        pytest.skip("this server has no vector sets")
+def test_a_vector_set(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    old, new = servers_with("vadd", site, monkeypatch)
     old.call("EVAL", "for n = 1, 700 do redis.call('VADD', 'v', 'VALUES', 2, n, n % 7, n, 'SETATTR', '{}') end", 0)
     site.shell(f"redis-lock move-out {url(new)}")
     assert new.call("VCARD", "v") == 700

@@ -7,6 +7,7 @@ import pytest
 from processes import Process
 from servers import eventually
 from site_under_test import Site, is_running
+from tiers import require
 
 # Each prints its id. `cat` ends at the latest with the tests, when its input closes.
 LINGER = "sh -c 'echo $$; exec cat <&3'"
@@ -49,8 +50,8 @@ def test_a_process_that_left_the_group_gets_its_grace(site: Site) -> None:
     assert job.wait() == 76
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can start a process of another user")
 def test_a_process_that_cannot_be_stopped_is_named(site: Site) -> None:
+    require(os.geteuid() == 0, "only root can start a process of another user")
     job = f"sh -c '\"$@\"; true' - setsid setpriv --reuid 65534 {LINGER}"
     line = f"exec setpriv --bounding-set -kill --inh-caps -kill redis-lock run --grace 0s k -- {job} 2>&1 3<&0"
     program = site.start("sh", "-c", line)

@@ -63,6 +63,9 @@ func serveTLS(t *testing.T, s *server) (address string, config *tls.Config) {
 	check(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})...), 0o600))
 	if len(s.ConfigGet(t.Context(), "tls-port").Val()) == 0 {
+		if os.Getenv("TIER") == "release" {
+			t.Fatal("a release must not skip this test, but this server has no TLS")
+		}
 		t.Skip("this server has no TLS")
 	}
 	address = web.Listener.Addr().String()
