@@ -58,24 +58,30 @@ pub fn check(counter: &mut Counter, server: &Server) -> Result<()> {
     Ok(())
 }
 
+/// Each holder joins the queue again, so the queue keeps its length.
 fn hand_over(meter: &mut Meter, waiters: u64) -> Result<u64> {
-    const TURNS: u64 = 20;
-    let acquire = [Command::new("LOCK.ACQUIRE lock # 600000 BLOCK 0", ":")];
-    let release = [Command::new("LOCK.RELEASE lock #", ":1")];
+    // The module looks up the socket of a connection at most once, which doubles the cost of that
+    // turn. So each connection needs several turns.
+    const TURNS: u64 = 4_000;
+    let acquire = Command::new("LOCK.ACQUIRE lock # 600000 BLOCK 0", ":");
+    let release = Command::new("LOCK.RELEASE lock #", ":1");
     let mut watcher = meter.server.client();
-    let mut holder = meter.server.connect()?;
-    holder.run(&acquire, 0..1)?;
     let mut queue = Vec::new();
-    for owner in 1..=waiters {
-        let mut waiter = meter.server.connect()?;
-        waiter.send(&acquire, owner..owner + 1)?;
-        wait("the next client waits", || blocked_clients(&mut watcher) == owner as i64)?;
-        queue.push(waiter);
+    for owner in 0..=waiters {
+        let mut connection = meter.server.connect()?;
+        connection.send(std::slice::from_ref(&acquire), owner..owner + 1)?;
+        wait("the next client has asked", || {
+            watcher.exists("lock") && blocked_clients(&mut watcher) == owner as i64
+        })?;
+        queue.push(connection);
     }
+    let turn = [release.clone(), acquire.clone()];
     let cost = meter.counter.count(meter.name, TURNS, || {
-        for (owner, next) in (0..TURNS).zip(&mut queue) {
-            holder.run(&release, owner..owner + 1)?;
-            next.receive(&acquire[0])?;
+        for owner in (0..=waiters).cycle().take(TURNS as usize) {
+            let holder = &mut queue[owner as usize];
+            holder.receive(&acquire)?;
+            holder.send(&turn, owner..owner + 1)?;
+            holder.receive(&release)?;
         }
         Ok(())
     })?;
