@@ -155,5 +155,4 @@ def test_rust(job: Job) -> int:
     return count_passed(r"ok\. (\d+) passed", job.run(package, job.folder / "main", "--test-threads=8"))
 
 
-# Java comes first, because `make test-clients` begins with the others.
 TESTS = {"java": test_java, "go": test_go, "node": test_node, "rust": test_rust, "python": test_python}
