@@ -8,10 +8,14 @@
 //! | `MINUTES` | how long the campaign runs, instead of a number of trials |
 
 use crate::history::Rule;
+use crate::open_files::allow_open_files;
 use crate::support::grant::{Grant, time};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
+
+/// The open files that the clients and proxies of all campaigns need together.
+const MIN_OPEN_FILES: u64 = 4_096;
 
 pub struct Campaign {
     name: String,
@@ -33,6 +37,7 @@ impl Campaign {
     /// Starts a campaign. The environment variables `TRIALS` and `MINUTES` override the argument
     /// `trials`.
     pub fn start(trials: u64) -> Self {
+        allow_open_files(MIN_OPEN_FILES);
         let seed = crate::support::random::seed();
         let minutes = variable("MINUTES").filter(|_| variable::<u64>("TRIALS").is_none());
         Self {

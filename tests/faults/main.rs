@@ -13,6 +13,8 @@ mod confirmed;
 mod failover;
 mod history;
 mod one_server;
+#[path = "../open_files.rs"]
+mod open_files;
 mod target;
 mod vanishing;
 

@@ -13,6 +13,8 @@ mod demos;
 mod durability;
 mod guard;
 mod leases;
+#[path = "../open_files.rs"]
+mod open_files;
 mod ports;
 mod released;
 mod replication;

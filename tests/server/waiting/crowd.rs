@@ -1,6 +1,6 @@
 //! Thousands of clients wait for one lock, and many of them disconnect.
 
-use super::open_files::make_room_for_a_crowd;
+use super::make_room_for_a_crowd;
 use crate::support::resp::Wire;
 use crate::support::{Server, blocked_clients, eventually};
 

@@ -1,6 +1,6 @@
 //! A client that disconnects while it waits is never granted the lock, and leaves nothing behind.
 
-use super::open_files::make_room_for_a_crowd;
+use super::make_room_for_a_crowd;
 use crate::support::{Server, Transcript, Version, Waiter, blocked_clients, eventually};
 
 /// `alice` holds the lock, and `bob` and `carol` wait for it.
