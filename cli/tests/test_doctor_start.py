@@ -10,6 +10,7 @@ import pytest
 from doctor_report import GOOD, NO_TITLE, faults, report
 from servers import MODULE, ROOT, eventually
 from site_under_test import Site
+from tiers import require
 
 LINE = f"loadmodule {MODULE}"
 
@@ -191,8 +192,8 @@ def test_hidden_options_are_not_guessed(site: Site, option: str) -> None:
     site.use(module=is_harmless)
     options = [option, "x" * len(MODULE) if is_harmless else MODULE]
     assert restarts(site, *options)
-    if "redis.conf" in Path(f"/proc/{site.server.process.pid}/cmdline").read_text():
-        pytest.skip("a loader has started this server, so the title does not replace the arguments")
+    has_title = "redis.conf" not in Path(f"/proc/{site.server.process.pid}/cmdline").read_text()
+    require(has_title, "a loader has started this server, so the title does not replace the arguments")
     site.server.call("CONFIG", "REWRITE")
     assert "hides its options" in faults(site)["SKIP loadmodule"]["text"]
     assert restarts(site, *options) == is_harmless

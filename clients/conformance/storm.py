@@ -19,6 +19,7 @@ KEPT = 600
 KEPT_TTL_MS = 90_000
 # The packages use this lease for a call without a ttl.
 DEFAULT_TTL_MS = 30_000
+SHORT_TTL_MS = 3000
 # Somebody else holds this key through the whole storm.
 TAKEN = "{k}taken"
 # Each key with this beginning has only one caller.
@@ -97,7 +98,7 @@ class Storm:
         if key == "{k}mixed" and choose([True, False]):
             options["shared"] = 1
         # The short lease ends in an outage. The long one shows each lock that stays behind.
-        ttl = choose([3000, 300_000])
+        ttl = choose([SHORT_TTL_MS, 300_000])
         self.crowd.call(choose(self.crowd.workers), key, work=choose([0, 10, 50, 200]), ttl=ttl, **options)
 
     def recover(self) -> None:

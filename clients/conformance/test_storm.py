@@ -12,7 +12,7 @@ from network import Command
 from processes import Process
 from scene import LONG, Scene
 from setups import CONNECT_TIMEOUT_MS
-from storm import DEFAULT_TTL_MS, KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, TAKEN, Phase, Storm
+from storm import DEFAULT_TTL_MS, KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, SHORT_TTL_MS, TAKEN, Phase, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or 1 + int(os.environ.get("SEED_OFFSET", 0)))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
@@ -31,6 +31,8 @@ OPENINGS_OF_A_WORKER = 100
 OPENINGS_A_SECOND = 4
 REST_S = 15
 QUIET_S = 4
+# The control plants its fault on this key.
+PLANTED = "{k}planted"
 
 
 @pytest.mark.setups("zones", "single", "sentinel", "cluster")  # The first one has the most faults.
@@ -70,23 +72,27 @@ class ForgetfulStorm(Storm):
 
     def recover(self) -> None:
         super().recover()
-        first_worker, second_worker = self.crowd.workers
-        first = self.crowd.call(first_worker, "{k}planted", work=LONG, ttl=self.ttl)
-        self.crowd.expect("held", first)
-        owner = self.scene.hold(first.key)["owner"]
-        self.scene.server.call("LOCK.RELEASE", first.key, owner)
-        self.crowd.expect("result", self.crowd.call(second_worker, first.key))
-        self.scene.notify(owner)  # The first holder learns of its loss, and ends as lost.
+        one_worker, other_worker = self.crowd.workers
+        # The victim waits for longer than a short lease, so its request is too old to show that the lease is valid.
+        self.crowd.expect("held", self.crowd.call(other_worker, PLANTED, work=SHORT_TTL_MS + 1000))
+        victim = self.crowd.call(one_worker, PLANTED, work=LONG, ttl=self.ttl)
+        self.scene.expect_waiters(1, PLANTED)
+        second_holder = self.crowd.call(other_worker, PLANTED)
+        self.crowd.expect("held", victim)
+        owner = self.scene.hold(PLANTED)["owner"]
+        self.scene.server.call("LOCK.RELEASE", PLANTED, owner)
+        self.crowd.expect("result", second_holder)
+        self.scene.notify(owner)  # The victim learns of its loss, and ends as lost.
 
 
 @pytest.mark.setups("single")
-@pytest.mark.parametrize("ttl", [DEFAULT_TTL_MS, KEPT_TTL_MS])
+@pytest.mark.parametrize("ttl", [SHORT_TTL_MS, KEPT_TTL_MS])
 @pytest.mark.timed
 def test_control_with_two_holders_in_a_storm(scene: Scene, ttl: int) -> None:
     storm = ForgetfulStorm(scene, ttl)
     storm.run()
     findings = list(check_holders(storm))
-    assert all("{k}planted" in finding for finding in findings)
+    assert all(PLANTED in finding for finding in findings)
     assert sum("overlaps" in finding for finding in findings) == 1
     assert sum("outlasts each fault" in finding for finding in findings) == (ttl == KEPT_TTL_MS)
 
@@ -115,26 +121,33 @@ def ttl_ms(call: Call) -> int:
     return call.options.get("ttl", DEFAULT_TTL_MS)
 
 
-def may_overlap(earlier: Call, later: Call) -> bool:
-    """On a busy machine, a holder may stop late after its lease has expired. test_holds.py checks that moment.
+def may_share(one: Call, other: Call) -> bool:
+    return "shared" in one.options and "shared" in other.options
 
-    A holder whose hold has vanished also ends as lost. But no lease expires within a ttl of its request.
-    """
-    if "shared" in earlier.options and "shared" in later.options:
-        return True
-    first_expiry = earlier.times["asks"] + ttl_ms(earlier) / 1000
-    return earlier.outcome.startswith("lost") and later.times["held"] >= first_expiry
+
+def earliest_expiry(call: Call, earlier: list[Call]) -> float:
+    """A lease begins after its request, and after the work of each earlier holder that has kept its lock."""
+    ends = [other.times["done"] for other in earlier if other.outcome == "ok" and not may_share(call, other)]
+    return max([call.times["asks"], *ends]) + ttl_ms(call) / 1000
 
 
 def check_holders(storm: Storm) -> Iterator[str]:
+    """On a busy machine, a holder may stop late after its lease has expired. test_holds.py checks that moment.
+
+    A holder whose hold has vanished also ends as lost. So a loss excuses an overlap only if the lease can have expired.
+    """
     earlier: dict[str, list[Call]] = defaultdict(list)
+    expiries: dict[str, float] = {}  # of the lost calls, by their names
     for call in sorted((it for it in storm.crowd.calls if it.token), key=lambda it: it.token):
         if call.key == TAKEN:
             yield f"One holder: {call} has got the lock of somebody else"
-        if call.outcome.startswith("lost") and ttl_ms(call) >= KEPT_TTL_MS:
-            yield f"One holder: {call} has lost a lease that outlasts each fault"
+        if call.outcome.startswith("lost"):
+            expiries[call.name] = earliest_expiry(call, earlier[call.key])
+            if ttl_ms(call) >= KEPT_TTL_MS:
+                yield f"One holder: {call} has lost a lease that outlasts each fault"
         for other in earlier[call.key]:
-            if other.token == call.token or (other.times["done"] > call.times["held"] and not may_overlap(other, call)):
+            held_until = min(other.times["done"], expiries.get(other.name, math.inf))
+            if other.token == call.token or (held_until > call.times["held"] and not may_share(call, other)):
                 yield f"One holder: {call} overlaps {other}"
         earlier[call.key].append(call)
 

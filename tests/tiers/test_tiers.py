@@ -11,7 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ["go", "java", "node", "python", "rust"]
 # The variables that choose tests. A run must not inherit them from the tier that runs this file.
-CHOICES = "TIER", "LOAD", "SETUPS", "SCENARIOS", "SEED", "SEED_OFFSET", "STORMS", "STEPS", "MAKEFLAGS", "MAKELEVEL"
+CHOICES = "TIER", "LOAD", "SETUPS", "SCENARIOS", "SEED", "SEED_OFFSET", "STORMS", "PHASES", "MAKEFLAGS", "MAKELEVEL"
 
 
 def run(*command: str, **variables: str) -> subprocess.CompletedProcess[str]:
