@@ -125,30 +125,31 @@ def may_share(one: Call, other: Call) -> bool:
     return "shared" in one.options and "shared" in other.options
 
 
-def earliest_expiry(call: Call, earlier: list[Call]) -> float:
-    """A lease begins after its request, and after the work of each earlier holder that has kept its lock."""
-    ends = [other.times["done"] for other in earlier if other.outcome == "ok" and not may_share(call, other)]
-    return max([call.times["asks"], *ends]) + ttl_ms(call) / 1000
-
-
 def check_holders(storm: Storm) -> Iterator[str]:
     """On a busy machine, a holder may stop late after its lease has expired. test_holds.py checks that moment.
 
     A holder whose hold has vanished also ends as lost. So a loss excuses an overlap only if the lease can have expired.
     """
     earlier: dict[str, list[Call]] = defaultdict(list)
-    expiries: dict[str, float] = {}  # of the lost calls, by their names
+    held_until: dict[str, float] = {}  # No other holder may begin before this time. The keys are the names of calls.
     for call in sorted((it for it in storm.crowd.calls if it.token), key=lambda it: it.token):
         if call.key == TAKEN:
             yield f"One holder: {call} has got the lock of somebody else"
+        rivals = [other for other in earlier[call.key] if not may_share(call, other)]
+        for other in earlier[call.key]:
+            if other.token == call.token:
+                yield f"One holder: {call} has the token of {other}"
+        for rival in rivals:
+            if call.times["held"] < held_until[rival.name]:
+                yield f"One holder: {call} overlaps {rival}"
+
+        held_until[call.name] = call.times["done"]
         if call.outcome.startswith("lost"):
-            expiries[call.name] = earliest_expiry(call, earlier[call.key])
             if ttl_ms(call) >= KEPT_TTL_MS:
                 yield f"One holder: {call} has lost a lease that outlasts each fault"
-        for other in earlier[call.key]:
-            held_until = min(other.times["done"], expiries.get(other.name, math.inf))
-            if other.token == call.token or (held_until > call.times["held"] and not may_share(call, other)):
-                yield f"One holder: {call} overlaps {other}"
+            # A lease begins after its request, and after the earlier holds.
+            earliest_grant = max([call.times["asks"], *(held_until[rival.name] for rival in rivals)])
+            held_until[call.name] = min(call.times["done"], earliest_grant + ttl_ms(call) / 1000)
         earlier[call.key].append(call)
 
 
