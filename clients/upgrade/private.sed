@@ -78,3 +78,7 @@ s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
 }
 
 :0.6.0
+
+# TIMING: This helper of Java closes all connections. It now waits until they are idle, so that it breaks no opening.
+/private void closeConnections(Proxy proxy, int openingMs)/a\
+        eventually("the package is idle", () -> server.redis().clientList().split(" idle=[01] ").length == 2);

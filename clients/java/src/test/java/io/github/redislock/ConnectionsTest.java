@@ -47,14 +47,21 @@ class ConnectionsTest extends Scene {
 
     /** Waits until no other connection than the test's own has sent a command for 5 s. */
     private static void awaitRest(Server server) {
-        Pattern recent = Pattern.compile(" idle=[0-4] ");
+        awaitIdle(server, 5);
+    }
+
+    /** Waits until all connections except the test's own have been idle for this many seconds, from 1 to 10. */
+    private static void awaitIdle(Server server, int seconds) {
+        Pattern recent = Pattern.compile(" idle=[0-" + (seconds - 1) + "] ");
         eventually(
-                "the package rests",
+                "the package is idle",
                 () -> recent.matcher(server.redis().clientList()).results().count() == 1);
     }
 
     /** Acts like the server's `timeout`, and makes further openings slow. */
     private void closeConnections(Proxy proxy, int openingMs) throws InterruptedException {
+        // The constructor does not await all openings. After a failed one, the package would not await the next.
+        awaitIdle(server, 2);
         proxy.openingMs = openingMs;
         server.call("CLIENT", "KILL", "TYPE", "normal");
         Thread.sleep(200); // The package notices it.
