@@ -10,8 +10,8 @@
 use crate::history::Rule;
 use crate::open_files::allow_open_files;
 use crate::support::grant::{Grant, time};
+use crate::support::random::{seed, variable};
 use std::collections::BTreeMap;
-use std::str::FromStr;
 use std::time::Duration;
 
 /// The open files that the clients and proxies of all campaigns need together.
@@ -28,17 +28,12 @@ pub struct Campaign {
     faults: Vec<(Duration, String)>,
 }
 
-fn variable<T: FromStr>(name: &str) -> Option<T> {
-    let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text}: not a number")))
-}
-
 impl Campaign {
     /// Starts a campaign. The environment variables `TRIALS` and `MINUTES` override the argument
     /// `trials`.
     pub fn start(trials: u64) -> Self {
         allow_open_files(MIN_OPEN_FILES);
-        let seed = crate::support::random::seed();
+        let seed = seed();
         let minutes = variable("MINUTES").filter(|_| variable::<u64>("TRIALS").is_none());
         Self {
             name: std::thread::current().name().unwrap_or_default().to_owned(),
