@@ -19,6 +19,14 @@ func failoverTo(sentinels ...*server) *redis.FailoverOptions {
 	return options
 }
 
+// announce lets the sentinel name another master, without a failover.
+func announce(t *testing.T, sentinel, master *server) {
+	t.Helper()
+	host, port, _ := net.SplitHostPort(master.address)
+	check(t, sentinel.Do(t.Context(), "SENTINEL", "REMOVE", "main").Err())
+	check(t, sentinel.Do(t.Context(), "SENTINEL", "MONITOR", "main", host, port, 1).Err())
+}
+
 func TestNewFailoverUsesTheOptionsOfTheMasterAndOfTheSentinels(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -94,13 +102,39 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 	sentinel := startSentinel(t, old)
 	locks := closing(t, redislock.NewFailover(failoverTo(sentinel)))
 	for _, master := range []*server{old, next} {
-		host, port, _ := net.SplitHostPort(master.address)
-		check(t, sentinel.Do(ctx, "SENTINEL", "REMOVE", "main").Err())
-		check(t, sentinel.Do(ctx, "SENTINEL", "MONITOR", "main", host, port, 1).Err())
+		announce(t, sentinel, master)
 		time.Sleep(time.Second) // A reply of the sentinels counts for this long.
 		token, err := master.Do(ctx, "LOCK.ACQUIRE", "key", "other", 600_000).Int64()
 		check(t, err)
 		check(t, locks.Guard(ctx, "key", token, "SET", "guest", "alice").Err())
 		check(t, master.Get(ctx, "guest").Err())
 	}
+}
+
+// The end of a subscription asks for a lookup, and a lookup that finds another master ends the subscriptions.
+func TestNewFailoverGoesOnIfASubscriptionEndsDuringAChangeOfMaster(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	old, next := startServer(t), startServer(t)
+	sentinel := startSentinel(t, old)
+	options := failoverTo(sentinel)
+	options.ClientName = "of-the-package"
+	logger, _ := logFile(t)
+	locks := closing(t, redislock.NewFailover(options, logger))
+	check(t, old.Do(ctx, "LOCK.ACQUIRE", "key", "other", 600_000).Err())
+	done := inBackground(ctx, locks, "key")
+	eventually(t, "the waiter subscribes", func() bool { return len(old.PubSubChannels(ctx, "*").Val()) > 0 })
+	time.Sleep(100 * time.Millisecond) // The confirmation of the channel needs the router too.
+
+	resume := locks.StallRouter()
+	check(t, old.ClientKillByFilter(ctx, "TYPE", "pubsub").Err())
+	time.Sleep(100 * time.Millisecond) // The subscription is first in line.
+	announce(t, sentinel, next)
+	eventually(t, "a lookup leaves the old master", func() bool {
+		return !strings.Contains(old.ClientList(ctx).Val(), options.ClientName)
+	})
+	resume()
+
+	eventually(t, "the waiter gets the lock on the new master", func() bool { return len(done) > 0 })
+	check(t, <-done)
 }
