@@ -3,6 +3,8 @@ package redislock_test
 import (
 	"context"
 	"net"
+	"runtime/pprof"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,28 +113,35 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 	}
 }
 
-// The end of a subscription asks for a lookup, and a lookup that finds another master ends the subscriptions.
+// awaitMutexWait returns when a goroutine waits for a mutex inside the function.
+func awaitMutexWait(t *testing.T, function string) {
+	t.Helper()
+	eventually(t, function+" waits for a mutex", func() bool {
+		var stacks strings.Builder
+		check(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		return slices.ContainsFunc(strings.Split(stacks.String(), "\n\n"), func(stack string) bool {
+			return strings.Contains(stack, function) && strings.Contains(stack, "sync.(*Mutex).Lock")
+		})
+	})
+}
+
+// The end of a subscription asks for a lookup, and a lookup that finds another master ends the subscriptions. The test
+// is not parallel, because it looks at all goroutines.
 func TestNewFailoverGoesOnIfASubscriptionEndsDuringAChangeOfMaster(t *testing.T) {
-	t.Parallel()
 	ctx := t.Context()
 	old, next := startServer(t), startServer(t)
 	sentinel := startSentinel(t, old)
-	options := failoverTo(sentinel)
-	options.ClientName = "of-the-package"
 	logger, _ := logFile(t)
-	locks := closing(t, redislock.NewFailover(options, logger))
+	locks := closing(t, redislock.NewFailover(failoverTo(sentinel), logger))
 	check(t, old.Do(ctx, "LOCK.ACQUIRE", "key", "other", 600_000).Err())
 	done := inBackground(ctx, locks, "key")
-	eventually(t, "the waiter subscribes", func() bool { return len(old.PubSubChannels(ctx, "*").Val()) > 0 })
-	time.Sleep(100 * time.Millisecond) // The confirmation of the channel needs the router too.
+	eventually(t, "the waiter has a subscription", locks.HasSubscription)
 
 	resume := locks.StallRouter()
 	check(t, old.ClientKillByFilter(ctx, "TYPE", "pubsub").Err())
-	time.Sleep(100 * time.Millisecond) // The subscription is first in line.
+	awaitMutexWait(t, "(*master).subscribe")
 	announce(t, sentinel, next)
-	eventually(t, "a lookup leaves the old master", func() bool {
-		return !strings.Contains(old.ClientList(ctx).Val(), options.ClientName)
-	})
+	awaitMutexWait(t, "(*sentinels).lookUp")
 	resume()
 
 	eventually(t, "the waiter gets the lock on the new master", func() bool { return len(done) > 0 })
