@@ -63,9 +63,10 @@ def test_storm(scene: Scene, seed: int) -> None:
 class ForgetfulStorm(Storm):
     """Its only fault is that the server ends a hold during the work, and grants the lock to the other worker."""
 
-    def __init__(self, scene: Scene, ttl: int) -> None:
+    def __init__(self, scene: Scene, ttl: int, is_first_lost: bool) -> None:
         super().__init__(scene, FIRST_SEED)
         self.ttl = ttl
+        self.is_first_lost = is_first_lost  # The holder before the victim is a victim too.
 
     def choose_faults(self) -> list[Callable[[], None]]:
         return []
@@ -74,27 +75,38 @@ class ForgetfulStorm(Storm):
         super().recover()
         one_worker, other_worker = self.crowd.workers
         # The victim waits for longer than a short lease, so its request is too old to show that the lease is valid.
-        self.crowd.expect("held", self.crowd.call(other_worker, PLANTED, work=SHORT_TTL_MS + 1000))
+        wait_ms = SHORT_TTL_MS + 1000
+        first = self.crowd.call(other_worker, PLANTED, work=LONG if self.is_first_lost else wait_ms, ttl=KEPT_TTL_MS)
+        self.crowd.expect("held", first)
         victim = self.crowd.call(one_worker, PLANTED, work=LONG, ttl=self.ttl)
         self.scene.expect_waiters(1, PLANTED)
-        second_holder = self.crowd.call(other_worker, PLANTED)
+        last = self.crowd.call(other_worker, PLANTED)
+        if self.is_first_lost:
+            self.crowd.pause(wait_ms / 1000)
+            self.hand_over(first, victim)
         self.crowd.expect("held", victim)
+        self.hand_over(victim, last)
+
+    def hand_over(self, holder: Call, waiter: Call) -> None:
+        """Ends the hold on the server. The holder learns of that only after the waiter has begun its work."""
         owner = self.scene.hold(PLANTED)["owner"]
         self.scene.server.call("LOCK.RELEASE", PLANTED, owner)
-        self.crowd.expect("result", second_holder)
-        self.scene.notify(owner)  # The victim learns of its loss, and ends as lost.
+        self.crowd.expect("held", waiter)
+        self.crowd.tick()  # The workers print whole milliseconds.
+        self.scene.notify(owner)
+        self.crowd.expect("result", holder)
 
 
 @pytest.mark.setups("single")
-@pytest.mark.parametrize("ttl", [SHORT_TTL_MS, KEPT_TTL_MS])
+@pytest.mark.parametrize(("ttl", "is_first_lost"), [(SHORT_TTL_MS, False), (SHORT_TTL_MS, True), (KEPT_TTL_MS, False)])
 @pytest.mark.timed
-def test_control_with_two_holders_in_a_storm(scene: Scene, ttl: int) -> None:
-    storm = ForgetfulStorm(scene, ttl)
+def test_control_with_two_holders_in_a_storm(scene: Scene, ttl: int, is_first_lost: bool) -> None:
+    storm = ForgetfulStorm(scene, ttl, is_first_lost)
     storm.run()
     findings = list(check_holders(storm))
     assert all(PLANTED in finding for finding in findings)
-    assert sum("overlaps" in finding for finding in findings) == 1
-    assert sum("outlasts each fault" in finding for finding in findings) == (ttl == KEPT_TTL_MS)
+    assert sum("overlaps" in finding for finding in findings) == 1 + is_first_lost
+    assert sum("outlasts each fault" in finding for finding in findings) == (ttl == KEPT_TTL_MS or is_first_lost)
 
 
 def write_history(storm: Storm) -> None:
