@@ -141,7 +141,7 @@ func TestNewFailoverGoesOnIfASubscriptionEndsDuringAChangeOfMaster(t *testing.T)
 	check(t, old.ClientKillByFilter(ctx, "TYPE", "pubsub").Err())
 	awaitMutexWait(t, "(*master).subscribe")
 	announce(t, sentinel, next)
-	awaitMutexWait(t, "(*sentinels).lookUp")
+	awaitMutexWait(t, "(*router).dropAll")
 	resume()
 
 	eventually(t, "the waiter gets the lock on the new master", func() bool { return len(done) > 0 })
