@@ -88,6 +88,21 @@ def test_each_release_test_has_fresh_seeds_and_the_load_test() -> None:
     assert "test_storm[zones-first-101]" in collect(LOAD="1", SEED_OFFSET="100")
 
 
+def test_the_environment_does_not_narrow_a_release(tmp_path: Path) -> None:
+    make = tmp_path / "make"
+    make.write_text("#!/bin/sh\nenv\n")
+    make.chmod(0o755)
+    narrowing = dict.fromkeys(["CLIENT", "FUZZ_INPUT", "PYTEST_ADDOPTS", "SCENARIOS", "STEPS", "UPDATE"], "narrow")
+    done = run("make", "test-release", f"MAKE={make}", HARMLESS="narrow", **narrowing)
+    assert re.findall(r"^(\w+)=narrow$", done.stdout, re.MULTILINE) == ["HARMLESS"]
+
+
+def test_a_misspelt_server_is_not_left_out_in_silence() -> None:
+    done = run("scripts/download", "servers", "valkey9")
+    assert done.returncode == 1
+    assert "valkey9" in done.stderr
+
+
 def test_a_missing_prerequisite_of_a_script_fails_only_a_release() -> None:
     assert run("scripts/skip", "a check", "a tool is missing.").returncode == 0
     assert run("scripts/skip", "a check", "a tool is missing.", TIER="release").returncode == 1
