@@ -5,6 +5,7 @@
 
 use crate::support::info::{field, integer, list};
 use crate::support::payload::{sealed, taken_apart};
+use crate::support::random::variable;
 use crate::support::{Client, Record, Server, random};
 use redis::Value;
 
@@ -174,8 +175,7 @@ fn change(bytes: &mut Vec<u8>, random: &mut fastrand::Rng) {
 
 #[test]
 fn no_random_payload_harms_the_server() {
-    let payloads =
-        std::env::var("PAYLOADS").ok().and_then(|count| count.parse().ok()).unwrap_or(3_000);
+    let payloads = variable("PAYLOADS").unwrap_or(3_000);
     let mut random = random();
     let mut target = Target::start();
     let token = target.witness as u64;
