@@ -18,7 +18,8 @@ mod support {
 }
 
 use redis_lock_core::{
-    Answer, ClientId, Event, Memory, Message, Note, Now, ProtocolEvent, Record, Settings,
+    Answer, ClientId, Confirmations, Event, Memory, Message, Note, Now, ProtocolEvent, Record,
+    Settings,
 };
 use support::request::{Mix, Request};
 use support::server::{Command, Server, all_of};
@@ -38,6 +39,8 @@ const CHANGE_ROLE: u8 = 8;
 const ANSWER: u8 = 9;
 const REPLICA_ONLINE: u8 = 10;
 const REQUEST: u8 = 11;
+const COMMIT: u8 = 12;
+const LAG: u8 = 13;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Role {
@@ -61,6 +64,8 @@ struct World {
     steps: u64,
     /// The latest question. A fuzzer cannot guess it, so each answer gets it.
     question: u128,
+    /// By how many steps each replica is behind.
+    lags: [u64; 2],
 }
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
@@ -72,6 +77,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         elapsed_ms: 0,
         steps: 0,
         question: 0,
+        lags: [0; 2],
     };
     let mut input = input;
     while let [kind, length, rest @ ..] = input
@@ -157,15 +163,21 @@ impl World {
                 let client = ClientId::new(self.steps)?;
                 self.server.send(now, &Request::draw(random, &mix, now, client, &[]));
             }
+            (COMMIT, Role::Master) => {
+                let needed = [Confirmations::One, Confirmations::Two][usize::from(choice % 2)];
+                self.send(Event::Committed(ClientId::new(self.steps)?, needed));
+            }
+            (LAG, _) => self.lags = [choice % 4, choice / 4].map(u64::from),
             _ => {}
         }
         Some(())
     }
 
-    /// Does the background work of a master whose replicas confirm everything.
+    /// Does the background work of a master with two replicas.
     fn work(&mut self) {
         let now = self.now();
-        self.send(Event::Report { offset: self.steps, replicas: &[self.steps; 2] });
+        let replicas = self.lags.map(|lag| self.steps.saturating_sub(lag));
+        self.send(Event::Report { offset: self.steps, replicas: &replicas });
         let server = &mut self.server;
         for message in single::advance(server, now, u128::from(self.steps) << 64) {
             if let Message::Ask(question) = message {

@@ -47,7 +47,7 @@ pub fn count_request(reply: &Reply) {
     }
 }
 
-/// Counts a call of LOCK.GUARD that failed because its token was not live.
+/// Counts a call of LOCK.GUARD or LOCK.COMMIT that failed because its token was not live.
 pub fn count_stale_guard() {
     COUNTERS.with(|counters| counters.stale_guards += 1);
 }

@@ -2,6 +2,7 @@
 //! stable, so clients can match on it.
 
 use crate::containers::bytes::Bytes;
+use crate::failover::confirm::Confirmations;
 use crate::failover::quarantine::Quarantine;
 use crate::locks::token::Token;
 use thiserror::Error;
@@ -96,15 +97,19 @@ pub enum Unconfirmed {
     /// After RELEASE.
     #[error("repeat it, or the key may stay locked until the lease ends")]
     Release,
+    /// After COMMIT, which has asked for this number of replicas.
+    #[error("its commands may have run, so do not simply repeat them")]
+    Commit(Confirmations),
 }
 
 impl Unconfirmed {
     /// An unconfirmed RELEASE gets UNBLOCKED, which tells clients that the command may have run.
     /// After NOREPLICAS, a client would repeat the RELEASE, get 0, and conclude that it had lost
-    /// the lock.
+    /// the lock. The same holds for COMMIT, whose commands would run twice.
     fn failure(self) -> &'static str {
         match self {
             Self::Release => "UNBLOCKED no replica has confirmed the release",
+            Self::Commit(_) => "UNBLOCKED too few replicas have confirmed the commit",
             _ => "NOREPLICAS no replica has confirmed the change",
         }
     }

@@ -10,6 +10,8 @@ use std::ffi::CStr;
 
 /// The maximum number of keys in one command.
 pub const MAX_KEYS: usize = 64;
+/// The maximum number of commands in LOCK.COMMIT.
+const MAX_COMMANDS: usize = 1_000;
 /// The largest value that the COUNT option accepts.
 pub const MAX_COUNT: u32 = 10_000;
 
@@ -35,6 +37,9 @@ pub const COUNT: Arg = Arg::option(c"COUNT", c"count", ArgKind::Integer).shown_a
 const MAX_OPTION: usize = 16;
 /// The name of an option in upper case.
 type OptionName = SmallVec<[u8; MAX_OPTION]>;
+
+/// The commands of LOCK.COMMIT. Each has its name, and then its arguments.
+pub type Commands<'call> = SmallVec<[&'call [Name<'call>]; 4]>;
 
 /// The channel of NOTIFY, as a server string and as bytes for the engine. Keeping both forms saves
 /// calls to the server.
@@ -146,6 +151,42 @@ impl<'call> Arguments<'call> {
         let names = self.all.get(keys.clone()).ok_or_else(|| self.arity())?;
         self.next = keys.end;
         Ok(names)
+    }
+
+    /// Reads the option REPLICAS, if it comes next.
+    pub fn replicas(&mut self) -> Result<Option<u8>, Error> {
+        let is_option = |word: &Name<'_>| word.bytes().eq_ignore_ascii_case(b"REPLICAS");
+        if !self.all.get(self.next).is_some_and(is_option) {
+            return Ok(None);
+        }
+        self.next += 1;
+        match u8::try_from(self.value("REPLICAS", "a number")?) {
+            Ok(count @ 0..=2) => Ok(Some(count)),
+            _ => Err(Error::Replicas),
+        }
+    }
+
+    /// Reads all remaining arguments as commands, each after its argc.
+    pub fn commands(&mut self) -> Result<Commands<'call>, Error> {
+        let mut commands = Commands::new();
+        while let Some(argc) = self.next() {
+            if commands.len() == MAX_COMMANDS {
+                return Err(Error::Commands);
+            }
+            let argc = integer(argc.bytes()).and_then(|argc| usize::try_from(argc).ok());
+            let words = argc.filter(|it| *it > 0).and_then(|it| self.all[self.next..].get(..it));
+            let Some(words) = words else {
+                return Err(self.wrong_argc(commands.len() + 1, "has no valid argc"));
+            };
+            self.next += words.len();
+            commands.push(words);
+        }
+        if commands.is_empty() { Err(Error::Commands) } else { Ok(commands) }
+    }
+
+    /// Returns the error for a fault of a command that a wrong argc can have caused.
+    pub fn wrong_argc(&self, number: usize, fault: &'static str) -> Error {
+        Error::Argc { number, fault, usage: usage(self.command) }
     }
 
     pub fn owner(&mut self) -> Result<&'call [u8], Error> {

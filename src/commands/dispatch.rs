@@ -94,7 +94,7 @@ where
     }
 }
 
-fn is_cluster() -> bool {
+pub fn is_cluster() -> bool {
     state::read(|engine| engine.settings().is_cluster)
 }
 

@@ -5,8 +5,7 @@
 //! itself.
 
 use super::arguments::{Arguments, KEY};
-use super::{dispatch, guarded};
-use crate::cluster::slot_of;
+use super::{dispatch, guarded, plain};
 use crate::error::Error;
 use crate::permission::permission_at_any_size;
 use crate::server::api::Access;
@@ -14,7 +13,6 @@ use crate::server::call::Permission;
 use crate::server::client_call::NoReply;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{counters, state};
 
 pub const COMMAND: Command = Command {
     name: c"lock.guard",
@@ -48,52 +46,19 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     let key = args.required()?;
     let token = args.token()?;
     let command = args.required()?;
-    if !state::is_master() {
-        return Err(Error::ReadOnly);
-    }
-    if state::is_stopped() {
-        return Err(Error::Stopped);
-    }
+    guarded::check_role()?;
     let words = &all[ARGS_BEFORE..];
-    let Some(access) = guarded::access_of(words.iter().map(|word| word.bytes())) else {
-        return Ok(refusal(ctx, command));
+    let Some(access) = plain::access_of(words.iter().map(|word| word.bytes())) else {
+        return Err(Error::GuardedCommand(guarded::why_not_plain(ctx, command)));
     };
     check_keys(ctx, key, words, access)?;
-    let is_live = {
-        let at = dispatch::open(ctx, &[key], Access::Read)?.keys[0];
-        state::read(|engine| engine.is_live(state::boot_now(), &at, token))
-    };
-    if !is_live {
-        dispatch::check_loss_is_sure(state::boot_now())?;
-        counters::count_stale_guard();
-        return Err(Error::Stale(token));
-    }
+    guarded::check_token(ctx, key, token)?;
     ctx.run_for_client(command, &words[1..], access).map_err(|reason| match reason {
         NoReply::NotRun => Error::TryAgain,
         NoReply::WrongType => Error::WrongType,
         NoReply::CannotWait => Error::GuardedCannotWait,
         NoReply::Withheld => Error::GuardedWithheld,
     })
-}
-
-/// Returns the error for a command that LOCK.GUARD cannot run. The error says why.
-fn refusal(ctx: Context<'_>, command: Name<'_>) -> Reply {
-    let flags = ctx.command_flags(command);
-    let has = |name| flags.iter().flatten().any(|flag| flag == name);
-    let reason = if flags.is_none() {
-        "this server has no such command"
-    } else if has("blocking") {
-        "this command can block"
-    } else if has("module") && has("readonly") {
-        "this command belongs to a module, so use a script with LOCK.FENCE"
-    } else if has("module") {
-        "this command belongs to a module"
-    } else if has("readonly") && !has("noscript") {
-        "this command names no key, or is newer than the module"
-    } else {
-        return Error::GuardedCommand.into();
-    };
-    Reply::Error(format!("ERR LOCK.GUARD runs plain data commands only: {reason}"))
 }
 
 /// Rejects guarded commands that use the key of the lock. In a cluster, also rejects keys in a
@@ -104,14 +69,15 @@ fn check_keys(
     command: &[Name<'_>],
     access: Access,
 ) -> Result<(), Error> {
-    let is_cluster = state::read(|engine| engine.settings().is_cluster);
+    let is_cluster = dispatch::is_cluster();
     let lock_name = lock.bytes();
     let is_lock = |name: &Name<'_>| name.bytes() == lock_name;
     // Most commands do not mention the lock, so it does not matter which arguments are keys.
     if !is_cluster && !command.iter().any(is_lock) {
         return Ok(());
     }
-    let mut keys = keys_of(ctx, command);
+    // The server itself refuses an invalid command.
+    let mut keys = guarded::keys_of(ctx, command).unwrap_or_default();
     if keys.iter().any(is_lock) {
         return Err(match access {
             Access::Read => Error::GuardedKeyRead,
@@ -121,7 +87,7 @@ fn check_keys(
     if !is_cluster {
         return Ok(());
     }
-    if keys.iter().any(|key| slot_of(key.bytes()) != slot_of(lock.bytes())) {
+    if !guarded::are_in_slot_of(lock, &keys) {
         return Err(Error::GuardedSlot);
     }
     // While a cluster slot migrates, some of its keys are already on another server. A read
@@ -131,43 +97,4 @@ fn check_keys(
         Permission::NotHere => Err(Error::TryAgain),
         Permission::Granted | Permission::Refused(_) => Ok(()),
     }
-}
-
-/// Returns the keys of a command. Returns no keys if the command is invalid, because the server
-/// refuses to run an invalid command.
-fn keys_of<'call>(ctx: Context<'_>, command: &[Name<'call>]) -> Vec<Name<'call>> {
-    // `key_positions`, which asks the server, finds no keys in
-    // `MSETEX numkeys key value [key value ...]`.
-    if let [name, count, pairs @ ..] = command
-        && name.bytes().eq_ignore_ascii_case(b"MSETEX")
-    {
-        let count = str::from_utf8(count.bytes()).ok().and_then(|count| count.parse().ok());
-        return pairs.iter().step_by(2).take(count.unwrap_or(0)).copied().collect();
-    }
-    // `key_positions` mistakes the key after STORE for an option if the key is named like one.
-    if let [name, source, options @ ..] = command
-        && name.bytes().eq_ignore_ascii_case(b"SORT")
-    {
-        return [*source].into_iter().chain(sort_target(options)).collect();
-    }
-    let positions = ctx.key_positions(command).unwrap_or_default();
-    positions.iter().filter_map(|&at| command.get(at).copied()).collect()
-}
-
-/// Returns the key in which SORT stores its result. The last STORE counts.
-fn sort_target<'call>(options: &[Name<'call>]) -> Option<Name<'call>> {
-    let mut target = None;
-    let mut words = options.iter().copied();
-    // The values of LIMIT are numbers, so they cannot be mistaken for options.
-    while let Some(option) = words.next() {
-        // The server reads an option only up to its first zero byte.
-        let option = option.bytes().split(|byte| *byte == 0).next().unwrap_or_default();
-        let is_named = |name: &[u8]| option.eq_ignore_ascii_case(name);
-        if is_named(b"STORE") {
-            target = words.next();
-        } else if is_named(b"BY") || is_named(b"GET") {
-            words.next();
-        }
-    }
-    target
 }

@@ -1,243 +1,96 @@
-//! The commands that LOCK.GUARD can run. They name their keys, and never block. Some of them exist
-//! only on newer servers.
+//! The checks that LOCK.GUARD and LOCK.COMMIT make before they run a command.
 
+use super::dispatch;
+use crate::cluster::slot_of;
+use crate::error::Error;
 use crate::server::api::Access;
+use crate::server::call::{Invalid, Keys};
+use crate::server::{Context, Name};
+use crate::{counters, state};
+use redis_lock_core::Token;
 
-/// In alphabetical order.
-const WRITES: &[&str] = &[
-    "append",
-    "ardel",
-    "ardelrange",
-    "arinsert",
-    "armset",
-    "arring",
-    "arseek",
-    "arset",
-    "bitfield",
-    "bitop",
-    "copy",
-    "decr",
-    "decrby",
-    "del",
-    "delex",
-    "delifeq",
-    "expire",
-    "expireat",
-    "geoadd",
-    "georadius",
-    "georadiusbymember",
-    "geosearchstore",
-    "getdel",
-    "getex",
-    "getset",
-    "hdel",
-    "hexpire",
-    "hexpireat",
-    "hgetdel",
-    "hgetex",
-    "hincrby",
-    "hincrbyfloat",
-    "hmset",
-    "hpersist",
-    "hpexpire",
-    "hpexpireat",
-    "hset",
-    "hsetex",
-    "hsetnx",
-    "incr",
-    "incrby",
-    "incrbyfloat",
-    "increx",
-    "linsert",
-    "lmove",
-    "lmpop",
-    "lpop",
-    "lpush",
-    "lpushx",
-    "lrem",
-    "lset",
-    "ltrim",
-    "move",
-    "mset",
-    "msetex",
-    "msetnx",
-    "persist",
-    "pexpire",
-    "pexpireat",
-    "pfadd",
-    "pfmerge",
-    "psetex",
-    "rename",
-    "renamenx",
-    "restore",
-    "rpop",
-    "rpoplpush",
-    "rpush",
-    "rpushx",
-    "sadd",
-    "sdiffstore",
-    "set",
-    "setbit",
-    "setex",
-    "setnx",
-    "setrange",
-    "sinterstore",
-    "smove",
-    "sort",
-    "spop",
-    "srem",
-    "sunionstore",
-    "unlink",
-    "xack",
-    "xackdel",
-    "xadd",
-    "xautoclaim",
-    "xcfgset",
-    "xclaim",
-    "xdel",
-    "xdelex",
-    "xgroup",
-    "xnack",
-    "xsetid",
-    "xtrim",
-    "zadd",
-    "zdiffstore",
-    "zincrby",
-    "zinterstore",
-    "zmpop",
-    "zpopmax",
-    "zpopmin",
-    "zrangestore",
-    "zrem",
-    "zremrangebylex",
-    "zremrangebyrank",
-    "zremrangebyscore",
-    "zunionstore",
-];
-
-/// In alphabetical order.
-const READS: &[&str] = &[
-    "arcount",
-    "arget",
-    "argetrange",
-    "argrep",
-    "arinfo",
-    "arlastitems",
-    "arlen",
-    "armget",
-    "arnext",
-    "arop",
-    "arscan",
-    "bitcount",
-    "bitfield_ro",
-    "bitpos",
-    "digest",
-    "dump",
-    "exists",
-    "expiretime",
-    "geodist",
-    "geohash",
-    "geopos",
-    "georadius_ro",
-    "georadiusbymember_ro",
-    "geosearch",
-    "get",
-    "getbit",
-    "getrange",
-    "hexists",
-    "hexpiretime",
-    "hget",
-    "hgetall",
-    "hkeys",
-    "hlen",
-    "hmget",
-    "hpexpiretime",
-    "hpttl",
-    "hrandfield",
-    "hscan",
-    "hstrlen",
-    "httl",
-    "hvals",
-    "lcs",
-    "lindex",
-    "llen",
-    "lpos",
-    "lrange",
-    "mget",
-    "object",
-    "pexpiretime",
-    "pfcount",
-    "pttl",
-    "scard",
-    "sdiff",
-    "sinter",
-    "sintercard",
-    "sismember",
-    "smembers",
-    "smismember",
-    "sort_ro",
-    "srandmember",
-    "sscan",
-    "strlen",
-    "substr",
-    "sunion",
-    "touch",
-    "ttl",
-    "type",
-    "xinfo",
-    "xlen",
-    "xpending",
-    "xrange",
-    "xrevrange",
-    "zcard",
-    "zcount",
-    "zdiff",
-    "zinter",
-    "zintercard",
-    "zlexcount",
-    "zmscore",
-    "zrandmember",
-    "zrange",
-    "zrangebylex",
-    "zrangebyscore",
-    "zrank",
-    "zrevrange",
-    "zrevrangebylex",
-    "zrevrangebyscore",
-    "zrevrank",
-    "zscan",
-    "zscore",
-    "zunion",
-];
-
-/// Returns whether the command with these words writes or only reads. Returns `None` if LOCK.GUARD
-/// cannot run it.
-pub fn access_of<'call>(mut words: impl Iterator<Item = &'call [u8]>) -> Option<Access> {
-    let name = words.next()?;
-    if is_listed(WRITES, name) {
-        return Some(Access::Write);
+/// Fails unless this server can tell whether a token is live.
+pub fn check_role() -> Result<(), Error> {
+    if !state::is_master() {
+        return Err(Error::ReadOnly);
     }
-    // The other subcommands of MEMORY concern the whole server.
-    let is_memory_usage = name.eq_ignore_ascii_case(b"MEMORY")
-        && words.next().is_some_and(|arg| arg.eq_ignore_ascii_case(b"USAGE"));
-    (is_listed(READS, name) || is_memory_usage).then_some(Access::Read)
+    if state::is_stopped() {
+        return Err(Error::Stopped);
+    }
+    Ok(())
 }
 
-fn is_listed(list: &[&str], name: &[u8]) -> bool {
-    let lower = || name.iter().map(u8::to_ascii_lowercase);
-    list.binary_search_by(|listed| listed.bytes().cmp(lower())).is_ok()
+/// Fails unless the token is live.
+pub fn check_token(ctx: Context<'_>, lock: Name<'_>, token: Token) -> Result<(), Error> {
+    let is_live = {
+        let at = dispatch::open(ctx, &[lock], Access::Read)?.keys[0];
+        state::read(|engine| engine.is_live(state::boot_now(), &at, token))
+    };
+    if !is_live {
+        dispatch::check_loss_is_sure(state::boot_now())?;
+        counters::count_stale_guard();
+        return Err(Error::Stale(token));
+    }
+    Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{Access, READS, WRITES, access_of};
-
-    #[test]
-    fn guarded_commands_are_found_by_binary_search() {
-        assert!(WRITES.is_sorted() && READS.is_sorted());
-        let access = |command: &str| access_of(command.split(' ').map(str::as_bytes));
-        assert_eq!(access("HSET k f v"), Some(Access::Write));
-        assert_eq!(access("Get k"), Some(Access::Read));
-        assert_eq!(access("keys k"), None);
+/// Returns why a command is not among the plain data commands, or what to use instead.
+pub fn why_not_plain(ctx: Context<'_>, command: Name<'_>) -> &'static str {
+    let flags = ctx.command_flags(command);
+    let has = |name| flags.iter().flatten().any(|flag| flag == name);
+    if flags.is_none() {
+        "this server has no such command"
+    } else if has("blocking") {
+        "this command can block"
+    } else if has("module") && has("readonly") {
+        "this command belongs to a module, so use a script with LOCK.FENCE"
+    } else if has("module") {
+        "this command belongs to a module"
+    } else if has("readonly") && !has("noscript") {
+        "this command names no key, or is newer than the module"
+    } else {
+        "use a script with LOCK.FENCE"
     }
+}
+
+/// Returns whether all keys are in the cluster slot of the lock. The server checks only that slot.
+pub fn are_in_slot_of(lock: Name<'_>, keys: &[Name<'_>]) -> bool {
+    let slot = slot_of(lock.bytes());
+    keys.iter().all(|key| slot_of(key.bytes()) == slot)
+}
+
+/// Returns the keys of a plain data command.
+pub fn keys_of<'call>(ctx: Context<'_>, command: &[Name<'call>]) -> Result<Keys<'call>, Invalid> {
+    let found = ctx.keys_of(command)?;
+    let is_named = |name: &Name<'_>, word: &[u8]| name.bytes().eq_ignore_ascii_case(word);
+    Ok(match command {
+        // The server finds no keys in `MSETEX numkeys key value [key value ...]`.
+        [name, count, pairs @ ..] if is_named(name, b"MSETEX") => {
+            let count = str::from_utf8(count.bytes()).ok().and_then(|count| count.parse().ok());
+            pairs.iter().step_by(2).take(count.unwrap_or(0)).copied().collect()
+        }
+        // The server mistakes the key after STORE for an option if the key is named like one.
+        [name, source, options @ ..] if is_named(name, b"SORT") => {
+            [*source].into_iter().chain(sort_target(options)).collect()
+        }
+        _ => found,
+    })
+}
+
+/// Returns the key in which SORT stores its result. The last STORE counts.
+fn sort_target<'call>(options: &[Name<'call>]) -> Option<Name<'call>> {
+    let mut target = None;
+    let mut words = options.iter().copied();
+    // The values of LIMIT are numbers, so they cannot be mistaken for options.
+    while let Some(option) = words.next() {
+        // The server reads an option only up to its first zero byte.
+        let option = option.bytes().split(|byte| *byte == 0).next().unwrap_or_default();
+        let is_named = |name: &[u8]| option.eq_ignore_ascii_case(name);
+        if is_named(b"STORE") {
+            target = words.next();
+        } else if is_named(b"BY") || is_named(b"GET") {
+            words.next();
+        }
+    }
+    target
 }

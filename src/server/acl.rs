@@ -4,10 +4,14 @@ use super::api::{Context, Name, OK, OwnedName, server};
 use super::call::NO_USER;
 use redis_module::raw;
 use std::ffi::{c_int, c_void};
+use std::ptr::NonNull;
+use std::sync::OnceLock;
 
 /// From version 8.1.1 of Redis and of Valkey, `RedisModule_GetCurrentUserName` returns null for a
 /// client without a user. Older servers can crash.
 const ALLOWS_NO_USER: c_int = 0x08_01_01;
+/// From this version, `RedisModule_Call` has the flag `D`, which makes all checks and runs nothing.
+const HAS_DRY_RUN: [u8; 3] = [7, 2, 0];
 
 /// `RedisModule_ACLCheckPermissions`, which only Valkey 9.1 and newer have. The arguments are the
 /// user, a command, the length of the command, the database, and the reason for a refusal.
@@ -20,13 +24,52 @@ type CheckPermissions = unsafe extern "C" fn(
 ) -> c_int;
 
 fn check_with_database() -> Option<CheckPermissions> {
-    let mut check: Option<CheckPermissions> = None;
-    // SAFETY: the server stores a pointer to the function, or changes nothing.
-    unsafe {
-        let name = c"RedisModule_ACLCheckPermissions".as_ptr();
-        server!(RedisModule_GetApi)(name, (&raw mut check).cast::<c_void>());
+    static CHECK: OnceLock<Option<CheckPermissions>> = OnceLock::new();
+    *CHECK.get_or_init(|| {
+        let mut check: Option<CheckPermissions> = None;
+        // SAFETY: the server stores a pointer to the function, or changes nothing.
+        unsafe {
+            let name = c"RedisModule_ACLCheckPermissions".as_ptr();
+            server!(RedisModule_GetApi)(name, (&raw mut check).cast::<c_void>());
+        }
+        check
+    })
+}
+
+/// A user of the server's ACL. It is `None` for a user that another module has created, because the
+/// server cannot find that user by its name.
+struct User(Option<NonNull<raw::RedisModuleUser>>);
+
+impl User {
+    fn passes(&self, check: impl FnOnce(*mut raw::RedisModuleUser) -> c_int) -> bool {
+        self.0.is_some_and(|user| check(user.as_ptr()) == OK)
     }
-    check
+
+    fn may_run(&self, db: u32, command: &[Name<'_>]) -> bool {
+        let (Ok(db), Ok(count)) = (c_int::try_from(db), c_int::try_from(command.len())) else {
+            return false;
+        };
+        let args = command.as_ptr().cast::<*mut raw::RedisModuleString>().cast_mut();
+        // SAFETY: `passes` provides a valid user. `args` contains `count` valid strings, which the
+        // server only reads. The server accepts null for the reason.
+        self.passes(|user| unsafe {
+            match check_with_database() {
+                Some(check) => check(user, args, count, db, std::ptr::null_mut()),
+                // On Valkey 9.1, this older function refuses every user that has a rule for
+                // databases.
+                None => server!(RedisModule_ACLCheckCommandPermissions)(user, args, count),
+            }
+        })
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        if let Some(user) = self.0 {
+            // SAFETY: the server has allocated the user for this value, and nothing else frees it.
+            unsafe { server!(RedisModule_FreeModuleUser)(user.as_ptr()) };
+        }
+    }
 }
 
 impl Context<'_> {
@@ -63,45 +106,59 @@ impl Context<'_> {
     }
 
     fn check_command(self, db: u32, command: &[&[u8]]) -> bool {
-        let (Ok(db), Ok(count)) = (c_int::try_from(db), c_int::try_from(command.len())) else {
-            return false;
-        };
         let words: Vec<_> = command.iter().map(|word| OwnedName::new(word)).collect();
-        let mut args: Vec<_> = words.iter().map(|word| word.name().as_ptr()).collect();
-        let args = args.as_mut_ptr();
-        self.is_allowed(|user| {
-            // SAFETY: `is_allowed` passes a valid user, `args` contains `count` valid strings, and the
-            // server accepts null for the reason.
+        let words: Vec<_> = words.iter().map(OwnedName::name).collect();
+        self.with_user(|user| user.may_run(db, &words)).unwrap_or(true)
+    }
+
+    /// Returns the index of the first command that the ACL rules forbid. That command gets an entry
+    /// in ACL LOG. No command runs.
+    pub fn first_forbidden(self, commands: &[&[Name<'_>]]) -> Option<usize> {
+        let db = self.db();
+        let is_forbidden =
+            |user: &User, command| !user.may_run(db, command) && self.refuses(user, command);
+        self.with_user(|user| commands.iter().position(|command| is_forbidden(user, command)))?
+    }
+
+    /// Lets the server itself refuse a command that [`User::may_run`] has refused, so that ACL LOG
+    /// names the right reason. Returns false if the server allows it after all, as it can for a user
+    /// that another module has created.
+    fn refuses(self, user: &User, command: &[Name<'_>]) -> bool {
+        let (name, args) = (command[0].up_to_zero(), &command[1..]);
+        if self.version().number >= HAS_DRY_RUN {
+            return self.call(name, c"CEDv", args).1 == Some(libc::EACCES);
+        }
+        if let Some(user) = user.0 {
+            // The call repeats the check that has just failed, for the same user. So it cannot run.
+            // SAFETY: `Context` and `User` guarantee valid pointers, and the context forgets the
+            // user before it is freed.
             unsafe {
-                match check_with_database() {
-                    Some(check) => check(user, args, count, db, std::ptr::null_mut()),
-                    // On Valkey 9.1, this older function refuses every user that has a rule for
-                    // databases.
-                    None => server!(RedisModule_ACLCheckCommandPermissions)(user, args, count),
-                }
+                server!(RedisModule_SetContextUser)(self.as_ptr(), user.as_ptr());
+                self.call(name, c"C!Ev", args);
+                server!(RedisModule_SetContextUser)(self.as_ptr(), std::ptr::null());
             }
-        })
+        }
+        true
     }
 
     /// Returns whether the closure `check` allows an operation for the client's ACL user. Returns
     /// true if another module has called the command without a user.
     fn is_allowed(self, check: impl FnOnce(*mut raw::RedisModuleUser) -> c_int) -> bool {
-        let name = self.user_name();
-        if name.is_null() {
-            return true;
-        }
-        // SAFETY: `Context` guarantees a valid pointer. The server allocates `name` and `user`, and
-        // this function frees them.
-        unsafe {
-            let user = server!(RedisModule_GetModuleUserFromUserName)(name);
-            server!(RedisModule_FreeString)(self.as_ptr(), name);
-            if user.is_null() {
-                return false;
-            }
-            let is_allowed = check(user) == OK;
-            server!(RedisModule_FreeModuleUser)(user);
-            is_allowed
-        }
+        self.with_user(|user| user.passes(check)).unwrap_or(true)
+    }
+
+    /// Calls `ask` with the client's ACL user. Returns `None` if another module has called the
+    /// command without a user.
+    fn with_user<R>(self, ask: impl FnOnce(&User) -> R) -> Option<R> {
+        let name = NonNull::new(self.user_name())?;
+        // SAFETY: `Context` guarantees a valid pointer. The server allocates `name`, and this
+        // function frees it.
+        let user = unsafe {
+            let user = server!(RedisModule_GetModuleUserFromUserName)(name.as_ptr());
+            server!(RedisModule_FreeString)(self.as_ptr(), name.as_ptr());
+            User(NonNull::new(user))
+        };
+        Some(ask(&user))
     }
 
     /// Returns the name of the client's ACL user, which the caller must free, or null without a user.

@@ -156,8 +156,24 @@ impl Flags {
     /// recognize a call by another module in a transaction, or with the flag `K`, which allows
     /// blocking.
     pub fn is_called(self) -> bool {
+        self.is_script() || self.denies_blocking() && !self.is_transaction()
+    }
+
+    /// Returns whether the current command is part of a script or a transaction.
+    pub fn is_script_or_transaction(self) -> bool {
+        self.is_script() || self.is_transaction()
+    }
+
+    pub fn is_script(self) -> bool {
         self.has(raw::REDISMODULE_CTX_FLAGS_LUA)
-            || self.has(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING) && !self.is_transaction()
+    }
+
+    pub fn denies_blocking(self) -> bool {
+        self.has(raw::REDISMODULE_CTX_FLAGS_DENY_BLOCKING)
+    }
+
+    pub fn is_resp3(self) -> bool {
+        self.has(raw::REDISMODULE_CTX_FLAGS_RESP3)
     }
 
     fn is_transaction(self) -> bool {
@@ -311,6 +327,12 @@ impl<'call> Name<'call> {
     /// `raw` must be a `RedisModuleString` that stays valid for the lifetime `'call`.
     pub(super) unsafe fn from_raw(raw: *mut raw::RedisModuleString) -> Self {
         Self { raw, call: PhantomData }
+    }
+
+    /// Returns the string up to its first zero byte.
+    pub(super) fn up_to_zero(self) -> &'call CStr {
+        // SAFETY: `Name` guarantees a valid string, and the server ends each string with a zero.
+        unsafe { CStr::from_ptr(server!(RedisModule_StringPtrLen)(self.raw, std::ptr::null_mut())) }
     }
 
     /// # Safety

@@ -19,6 +19,8 @@ pub enum Reply {
     Error(String),
     /// The reply of another command.
     Forwarded(CallReply),
+    /// The reply of another command, as the server has encoded it for this client.
+    Encoded(Vec<u8>),
 }
 
 impl Context<'_> {
@@ -54,10 +56,11 @@ impl Context<'_> {
                 unsafe { server!(RedisModule_ReplyWithError)(self.as_ptr(), text.as_ptr()) };
             }
             Reply::Forwarded(reply) => reply.forward(self),
+            Reply::Encoded(bytes) => self.reply_encoded(bytes),
         }
     }
 
-    fn reply_bytes(self, bytes: &[u8]) {
+    pub(super) fn reply_bytes(self, bytes: &[u8]) {
         // SAFETY: `Context` guarantees a valid pointer. The server copies the bytes.
         unsafe {
             server!(RedisModule_ReplyWithStringBuffer)(

@@ -52,7 +52,7 @@ impl World {
         self.advance_reply(index);
     }
 
-    /// Reports the offset of the replica: the current one, an old one, or none.
+    /// Reports the offsets of the replicas: the current one, an old one, or none.
     pub fn report(&mut self) {
         let confirmed = match self.random.u32(0..4) {
             0 => None,
@@ -60,14 +60,17 @@ impl World {
             _ => Some(self.received),
         };
         let mut replicas = Vec::from_iter(confirmed);
-        // A second replica is online, but confirms nothing.
-        replicas.extend(confirmed.and(self.random.bool().then_some(0)));
-        self.naive.replicas = replicas.len();
+        // A second replica is often online. It is level with the first, lags, or confirms nothing.
+        if let Some(first) = confirmed.filter(|_| self.random.u32(0..3) != 0) {
+            let lag = [0, self.random.u64(0..30), first][self.random.usize(0..3)];
+            replicas.push(first.saturating_sub(lag));
+        }
+        self.random.shuffle(&mut replicas);
         let event = Event::Report { offset: self.steps - 1, replicas: &replicas };
         let (_, effects) = self.master.step(self.now, event);
         self.log(&(event, &effects));
         self.prepare(&[]);
-        self.naive.report(self.steps - 1, confirmed);
+        self.naive.report(self.steps - 1, &replicas);
         self.compare(&effects);
     }
 

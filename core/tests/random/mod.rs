@@ -160,11 +160,13 @@ impl World {
 
     fn act(&mut self) {
         self.pass_time();
-        match self.random.u32(0..1_205) {
+        match self.random.u32(0..1_235) {
             1_000..1_120 => self.report(),
             1_120..1_155 => self.ask_replicas(),
             1_155..1_160 => self.replica_comes_online(),
-            1_200.. => self.replica_leaves(),
+            1_200..1_205 => self.replica_leaves(),
+            1_205.. if !self.master.is_paused => self.commit(),
+            1_205.. => self.time_out(),
             1_160..1_170 => self.end_wait(),
             1_170..1_175 => self.master.is_paused = true,
             1_175..1_200 => self.master.is_paused = false,

@@ -3,7 +3,7 @@
 use super::{KEYS, OWNERS, State, World, next};
 use crate::support::request::{Mix, Name, Request, Target};
 use crate::support::server::Seen;
-use redis_lock_core::{Effect, EndReason, Refusal, Reply, Wait};
+use redis_lock_core::{Confirmations, Effect, EndReason, Event, Refusal, Reply, Wait};
 
 /// Returns a mix with all options and all mistakes of clients.
 pub fn mix() -> Mix {
@@ -58,6 +58,24 @@ impl World {
             self.send(index, &Request { notify: None, ..request.clone() });
             self.send(index, &request);
         }
+    }
+
+    /// Lets a random client send a commit that waits for replicas. The engine sees only the wait.
+    pub fn commit(&mut self) {
+        let index = self.pick_client();
+        let client = self.clients[index];
+        let needed = if self.random.bool() { Confirmations::One } else { Confirmations::Two };
+        if !self.settings.confirm_grants || client.state == State::Waits {
+            return;
+        }
+        let event = Event::Committed(client.id, needed);
+        let (reply, effects) = self.master.step(self.now, event);
+        self.log(&(event, &reply, &effects));
+        self.prepare(&effects);
+        self.on_request(index);
+        assert_eq!(reply, self.naive.commit(client.id, needed));
+        self.clients[index].state = State::Waits;
+        self.compare(&effects);
     }
 
     /// Returns each hold, alone and together with the other holds of its owner.

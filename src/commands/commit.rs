@@ -1,0 +1,170 @@
+//! `LOCK.COMMIT`
+//!
+//! The server cannot undo a command, so every check comes before the first command runs. The server
+//! propagates the commands as one transaction, without LOCK.COMMIT itself.
+//!
+//! Once a command has run, the only errors are `HALTED`, `UNBLOCKED` and internal ones. Client
+//! libraries send a command again after words such as `TRYAGAIN` and `NOREPLICAS`.
+
+use super::arguments::{Arguments, KEY};
+use super::{dispatch, guarded, plain};
+use crate::cluster::{slot_of, unused_key_in};
+use crate::error::Error;
+use crate::permission::{permission, permission_at_any_size};
+use crate::server::api::{Access, OwnedName};
+use crate::server::batch::Batch;
+use crate::server::call::{Invalid, Keys as KeyList, Permission};
+use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
+use crate::server::{Context, Name, Reply};
+use crate::{deferred, state};
+use redis_lock_core::{Confirmations, Event};
+use std::rc::Rc;
+
+pub const COMMAND: Command = Command {
+    name: c"lock.commit",
+    flags: c"write",
+    arity: -5,
+    keys: Keys::First(KeyUse::Reads),
+    categories: c"write slow",
+    tips: c"nondeterministic_output",
+    summary: c"Runs commands in one step if a token is live. Returns their replies. With \
+               confirmed grants, waits until a replica has the writes.",
+    since: c"0.7.0",
+    complexity: c"That of the commands",
+    args: &[
+        KEY,
+        Arg::new(c"token", ArgKind::Integer),
+        Arg::option(c"REPLICAS", c"replicas", ArgKind::Integer).shown_as(c"n"),
+        Arg { is_multiple: true, ..Arg::new(c"commands", ArgKind::Block(ONE_COMMAND)) },
+    ],
+};
+
+const ONE_COMMAND: &[Arg] = &[
+    Arg::new(c"argc", ArgKind::Integer),
+    Arg::new(c"command", ArgKind::String),
+    Arg::new(c"arg", ArgKind::String).repeated(),
+];
+
+/// What the commands of a commit use.
+#[derive(Default)]
+struct Footprint<'call> {
+    keys: KeyList<'call>,
+    has_write: bool,
+    /// The number of the first command that has a key outside the lock's cluster slot.
+    other_slot: Option<usize>,
+}
+
+pub fn run(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
+    commit(ctx, args).into()
+}
+
+fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
+    let mut args = Arguments::new(&COMMAND, all);
+    let lock = args.required()?;
+    let token = args.token()?;
+    let replicas = args.replicas()?;
+    let commands = args.commands()?;
+    let needed = confirmations(replicas)?;
+    guarded::check_role()?;
+
+    let footprint = inspect(ctx, &args, lock, &commands)?;
+    if let Some(index) = ctx.first_forbidden(&commands) {
+        return Err(Error::CommitPermission(index + 1));
+    }
+    if let Some(number) = footprint.other_slot {
+        return Err(Error::CommitSlot(number));
+    }
+    check_slot_is_stable(ctx, lock)?;
+    let flags = ctx.flags();
+    if footprint.has_write && flags.is_out_of_memory() {
+        check_permission(permission(ctx, &[lock]))?;
+    }
+    // A token that is live during a doubt may have ended on another master.
+    dispatch::check_loss_is_sure(state::boot_now())?;
+    guarded::check_token(ctx, lock, token)?;
+
+    let batch = Rc::new(Batch::default());
+    let Some(needed) = needed else {
+        if footprint.has_write && ctx.would_lose_reply(flags) {
+            return Err(Error::CommitBesideIndex);
+        }
+        batch.run(ctx, &commands, &footprint.keys);
+        return batch.reply(ctx).ok_or(Error::CommitWithheld);
+    };
+    if !state::read(|engine| engine.has_replicas(needed)) {
+        return Err(Error::TooFewReplicas);
+    }
+    // The server can refuse to block the client, so that comes first. The time for the replicas
+    // begins last, because the commands can be slow.
+    let client = deferred::block_for(ctx, &batch).ok_or(Error::CommitCannotWait)?;
+    batch.run(ctx, &commands, &footprint.keys);
+    state::inform(Event::Committed(client, needed));
+    Ok(Reply::Later)
+}
+
+/// Returns how many replicas must confirm a commit with this value of REPLICAS, if any.
+fn confirmations(replicas: Option<u8>) -> Result<Option<Confirmations>, Error> {
+    let confirms_grants = state::read(|engine| engine.settings().confirm_grants);
+    match (replicas, confirms_grants) {
+        (Some(0), _) | (None, false) => Ok(None),
+        (Some(_), false) => Err(Error::ReplicasUnconfirmed),
+        (Some(1) | None, true) => Ok(Some(Confirmations::One)),
+        (Some(_), true) => Ok(Some(Confirmations::Two)),
+    }
+}
+
+/// Fails unless each command is a valid plain data command that leaves the lock's key alone.
+fn inspect<'call>(
+    ctx: Context<'_>,
+    args: &Arguments<'_>,
+    lock: Name<'_>,
+    commands: &[&[Name<'call>]],
+) -> Result<Footprint<'call>, Error> {
+    let is_cluster = dispatch::is_cluster();
+    let mut footprint = Footprint::default();
+    for (number, words) in (1..).zip(commands) {
+        let unknown = || args.wrong_argc(number, "is unknown to this server");
+        let Some(access) = plain::access_of(words.iter().map(|word| word.bytes())) else {
+            if !ctx.has_command(words[0].bytes()) {
+                return Err(unknown());
+            }
+            return Err(Error::CommitCommand(number, guarded::why_not_plain(ctx, words[0])));
+        };
+        let keys = guarded::keys_of(ctx, words).map_err(|invalid| match invalid {
+            Invalid::Unknown => unknown(),
+            Invalid::Arity => args.wrong_argc(number, "has the wrong number of arguments"),
+        })?;
+        // The server does not check the arity of a command without keys, such as XGROUP alone.
+        if keys.is_empty() {
+            return Err(args.wrong_argc(number, "names no key"));
+        }
+        if keys.iter().any(|key| key.bytes() == lock.bytes()) {
+            return Err(Error::CommitKey(number));
+        }
+        if is_cluster && !guarded::are_in_slot_of(lock, &keys) {
+            footprint.other_slot.get_or_insert(number);
+        }
+        footprint.keys.extend_from_slice(&keys);
+        footprint.has_write |= access == Access::Write;
+    }
+    Ok(footprint)
+}
+
+/// Fails while the lock's slot migrates key by key, from this server or to it. The server then
+/// refuses a command for a missing key, even for one that an earlier command has just deleted. So
+/// it is not enough that all keys are here now.
+fn check_slot_is_stable(ctx: Context<'_>, lock: Name<'_>) -> Result<(), Error> {
+    if !dispatch::is_cluster() {
+        return Ok(());
+    }
+    let missing = OwnedName::new(&unused_key_in(slot_of(lock.bytes())));
+    check_permission(permission_at_any_size(ctx, &[lock, missing.name()]))
+}
+
+fn check_permission(permission: Permission) -> Result<(), Error> {
+    match permission {
+        Permission::Granted => Ok(()),
+        Permission::NotHere => Err(Error::TryAgain),
+        Permission::Refused(error) => Err(Error::OfServer(error)),
+    }
+}
