@@ -264,20 +264,13 @@ def check_rest(storm: Storm) -> Iterator[str]:
     yield from found
 
 
-def may_wait_behind_itself(storm: Storm, call: Call) -> bool:
-    """A master in doubt grants nothing to its queues. In the first second, it answers a waiter's last request with nil
-    instead of QUARANTINE, even if no other owner holds the lock or waits."""
-    return call.options.get("wait", 0) > 0 and fault_at(storm, call.times["result"]) in ("fail_over", "cut_zone")
-
-
 def check_control(storm: Storm) -> Iterator[str]:
     for call in storm.crowd.calls:
         if "cancel" in call.options and storm.crowd.is_late(call, call.options["cancel"] / 1000):
             yield f"Control: the cancellation has not ended {call}"
         if "wait" not in call.options and call.outcome.split()[0] not in ("ok", "lost", "cancelled"):
             yield f"Control: something else than a cancellation has ended {call}"
-        is_falsely_taken = call.key.startswith(PRIVATE) and call.outcome.startswith("taken")
-        if is_falsely_taken and not may_wait_behind_itself(storm, call):
+        if call.key.startswith(PRIVATE) and call.outcome.startswith("taken"):
             yield f"Control: nobody else has held the lock of {call}"
 
 

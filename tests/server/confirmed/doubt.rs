@@ -34,6 +34,22 @@ fn no_lease_is_extended_in_doubt() {
     assert!(master.error_of("LOCK.EXTEND k alice 600000").starts_with("QUARANTINE "));
 }
 
+/// The packages end a wait with a request that does not wait. In the first second of a doubt, the
+/// master still applies such requests of other owners.
+#[test]
+fn the_last_request_of_a_waiter_hears_of_the_doubt_if_its_lock_is_free() {
+    let trio = Trio::start();
+    let mut master = trio.client(0);
+    confirmed(&mut master, "LOCK.ACQUIRE held alice 600000");
+    trio.begin_doubt();
+    for key in ["free", "held"] {
+        let request = format!("LOCK.ACQUIRE {key} bob 60000 QUEUE 60000");
+        assert_eq!(master.number_or_nil(&request), None);
+    }
+    assert!(master.error_of("LOCK.ACQUIRE free bob 60000").starts_with("QUARANTINE "));
+    assert_eq!(master.acquire("held", "bob", 60_000), None);
+}
+
 #[test]
 fn only_a_switch_that_succeeds_ends_a_doubt_and_waiters_keep_their_places() {
     let trio = after_two_crashes();
