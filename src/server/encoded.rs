@@ -13,9 +13,25 @@ pub(super) struct Item<'a> {
 }
 
 impl Item<'_> {
-    /// Returns the number that the item spells: a value, or the number of elements.
-    pub fn number<T: std::str::FromStr>(&self) -> Option<T> {
-        str::from_utf8(self.bytes).ok()?.parse().ok()
+    /// Returns the integer that the item spells: a value, or the number of elements.
+    pub fn number(&self) -> Option<i64> {
+        let (sign, digits) = match self.bytes {
+            [b'-', digits @ ..] => (-1, digits),
+            digits => (1, digits),
+        };
+        digits.iter().try_fold(0_i64, |number, digit| {
+            let digit = digit.is_ascii_digit().then(|| i64::from(digit - b'0'))?;
+            number.checked_mul(10)?.checked_add(sign * digit)
+        })
+    }
+
+    /// Like [`Item::number`], for a number that is not negative.
+    pub fn size(&self) -> Option<usize> {
+        self.number()?.try_into().ok()
+    }
+
+    fn double(&self) -> f64 {
+        str::from_utf8(self.bytes).ok().and_then(|text| text.parse().ok()).unwrap_or(f64::NAN)
     }
 }
 
@@ -29,7 +45,7 @@ pub(super) fn items(mut rest: &[u8]) -> impl Iterator<Item = Item<'_>> {
         if !matches!(kind, b'$' | b'=') {
             return Some(item);
         }
-        let Some(length) = item.number() else { return Some(Item { kind: b'_', bytes: &[] }) };
+        let Some(length) = item.size() else { return Some(Item { kind: b'_', bytes: &[] }) };
         let (bytes, after) = rest.split_at_checked(length)?;
         rest = after.get(2..)?;
         Some(Item { kind, bytes })
@@ -60,9 +76,7 @@ impl Context<'_> {
                 (b'%', Some(count)) => server!(RedisModule_ReplyWithMap)(ctx, count),
                 (b'~', Some(count)) => server!(RedisModule_ReplyWithSet)(ctx, count),
                 (b':', Some(number)) => server!(RedisModule_ReplyWithLongLong)(ctx, number),
-                (b',', _) => {
-                    server!(RedisModule_ReplyWithDouble)(ctx, item.number().unwrap_or(f64::NAN))
-                }
+                (b',', _) => server!(RedisModule_ReplyWithDouble)(ctx, item.double()),
                 (b'-', _) => server!(RedisModule_ReplyWithError)(ctx, text().as_ptr()),
                 // An index of an array of Redis 8.8 can exceed `i64`. It becomes a text too.
                 _ => server!(RedisModule_ReplyWithSimpleString)(ctx, text().as_ptr()),
@@ -82,5 +96,12 @@ mod tests {
         let expected: [(u8, &[u8]); 5] =
             [(b'*', b"4"), (b'$', b"\r\n:1"), (b'_', b""), (b'$', b""), (b':', b"-7")];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn an_integer_has_64_bits() {
+        let reply = b":-9223372036854775808\r\n:9223372036854775807\r\n:9223372036854775808\r\n";
+        let numbers = Vec::from_iter(items(reply).map(|item| item.number()));
+        assert_eq!(numbers, [Some(i64::MIN), Some(i64::MAX), None]);
     }
 }

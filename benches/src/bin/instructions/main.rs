@@ -1,14 +1,16 @@
 //! Uses callgrind to count the CPU instructions that a server executes for each command. The number
 //! of instructions barely varies between runs, even on a busy machine.
 
+mod commit;
 mod sizes;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use redis_lock_bench::callgrind::Counter;
 use redis_lock_bench::requests::{
     Form, GUARDED_SET, UNGUARDED_SET, native_extend, native_release, set_nx,
 };
 use redis_lock_bench::{BATCH, Command, Connect, Connection, Result, config};
+use redis_lock_testkit::Config;
 use std::path::Path;
 
 /// The number of keys in each cell, and the number of strings that the server has beforehand. All
@@ -29,8 +31,21 @@ struct Arguments {
     /// instructions per function
     #[arg(long, default_value = "target/callgrind")]
     folder: String,
+    /// The tables to print
+    #[arg(long, value_delimiter = ',', default_value = "forms,sizes,commit")]
+    tables: Vec<Table>,
     /// The server
     server: String,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Table {
+    /// Each command, plain and as the packages send it
+    Forms,
+    /// How the costs grow with a size
+    Sizes,
+    /// LOCK.COMMIT beside a script
+    Commit,
 }
 
 /// A command that prepares each key, the command to measure, and the expected beginning of its
@@ -38,9 +53,24 @@ struct Arguments {
 type Cell = (Option<String>, String, &'static str);
 
 fn main() -> Result<()> {
-    let Arguments { module, folder, server } = Arguments::parse();
-    let folder = Path::new(&folder).join("forms");
-    let (mut counter, server) = Counter::start(config(&server, &module)?, &folder)?;
+    let Arguments { module, folder, tables, server } = Arguments::parse();
+    let folder = Path::new(&folder);
+    let config = config(&server, &module)?;
+    for (index, table) in tables.into_iter().enumerate() {
+        if index > 0 {
+            println!();
+        }
+        match table {
+            Table::Forms => print_forms(&config, folder)?,
+            Table::Sizes => sizes::check(&config, folder)?,
+            Table::Commit => commit::compare(&config, folder)?,
+        }
+    }
+    Ok(())
+}
+
+fn print_forms(config: &Config, folder: &Path) -> Result<()> {
+    let (mut counter, server) = Counter::start(config.clone(), &folder.join("forms"))?;
     let mut connection = server.connect()?;
     // The second pass lets the server finish its rehashing.
     for _ in 0..2 {
@@ -64,8 +94,7 @@ fn main() -> Result<()> {
         }
         println!("| {name} | {} |", counts.join(" | "));
     }
-    println!();
-    sizes::check(&mut counter, &server)
+    Ok(())
 }
 
 /// Returns the name and the cells of each row. Older servers lack two native commands.

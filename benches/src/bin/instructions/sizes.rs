@@ -4,7 +4,8 @@
 use redis_lock_bench::callgrind::Counter;
 use redis_lock_bench::{Command, Connect, Result, wait};
 use redis_lock_testkit::resp::{Wire, command};
-use redis_lock_testkit::{Server, blocked_clients};
+use redis_lock_testkit::{Config, Server, blocked_clients};
+use std::path::Path;
 
 /// How many times larger the second of two compared sizes is.
 const SCALE: u64 = 32;
@@ -19,13 +20,14 @@ struct Row {
     cost: fn(&mut Meter, u64) -> Result<u64>,
 }
 
-const ROWS: [Row; 5] = [
+const ROWS: [Row; 6] = [
     // The larger queue fits into the 1,024 open files of a usual shell.
     Row { name: "a hand-over, by waiters with `BLOCK`", size: 28, cost: hand_over },
     Row { name: "a reader's turn for each other reader, by readers", size: 125, cost: reader },
     Row { name: "a word of a refused guarded `XREAD`, by words", size: 4_000, cost: long_read },
     Row { name: "a word of nested guards, by words", size: 4_800, cost: nested_guards },
     Row { name: "a word of a forbidden guarded `DEL`, by words", size: 3_200, cost: long_delete },
+    Row { name: "a command of a commit, by commands", size: 31, cost: long_commit },
 ];
 
 /// Counts the instructions for one row.
@@ -36,14 +38,15 @@ struct Meter<'a> {
 }
 
 /// Prints the table. Fails if a cost grows too much.
-pub fn check(counter: &mut Counter, server: &Server) -> Result<()> {
+pub fn check(config: &Config, folder: &Path) -> Result<()> {
+    let (mut counter, server) = Counter::start(config.clone(), &folder.join("sizes"))?;
     println!("| instructions of | size | at that size | at {SCALE} times that size |");
     println!("|---|---:|---:|---:|");
     let mut growing = Vec::new();
     for Row { name, size, cost } in ROWS {
         let mut cost_at = |size| {
             server.connect()?.call(&["FLUSHALL", "SYNC"])?;
-            cost(&mut Meter { name, counter, server }, size)
+            cost(&mut Meter { name, counter: &mut counter, server: &server }, size)
         };
         let small = cost_at(size)?;
         let large = cost_at(size * SCALE)?;
@@ -113,6 +116,15 @@ fn nested_guards(meter: &mut Meter, words: u64) -> Result<u64> {
 
 fn long_delete(meter: &mut Meter, words: u64) -> Result<u64> {
     refusal(meter, &format!("DEL {}", "app:x ".repeat(words as usize)))
+}
+
+fn long_commit(meter: &mut Meter, commands: u64) -> Result<u64> {
+    const COMMITS: u64 = 32;
+    let token = meter.server.client().acquired("lock", "alice", 600_000);
+    let writes = String::from_iter((0..commands).map(|key| format!(" 2 INCR key:{key}")));
+    let commit = [Command::new(&format!("LOCK.COMMIT lock {token}{writes}"), "*")];
+    let mut connection = meter.server.connect()?;
+    meter.counter.count(meter.name, COMMITS * commands, || connection.run(&commit, 0..COMMITS))
 }
 
 /// Returns the cost of each word of a guarded call that is refused. If LOCK.GUARD needed quadratic
