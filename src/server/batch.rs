@@ -103,7 +103,7 @@ impl Batch {
         };
         let number = index + 1;
         let error = String::from_utf8_lossy(&replies[index][1..]).replace('\0', " ");
-        let error = error.trim_end();
+        let error = error.trim_end_matches(['\r', '\n']);
         Reply::Error(if number == replies.len() {
             format!("HALTED at command {number}, so only the commands before it have run: {error}")
         } else {

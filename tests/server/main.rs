@@ -7,6 +7,7 @@
 mod change;
 mod cluster;
 mod commands;
+mod commit;
 mod confirmed;
 mod corruption;
 mod demos;

@@ -5,9 +5,11 @@ typedef int Handler(void *ctx, void **argv, int argc);
 typedef int Listener(void *ctx, int type, const char *event, void *key);
 
 #define FUNCTIONS(EACH)                                                                            \
+    EACH(int, AuthenticateClientWithUser, void *, void *, void *, void *, void *)                  \
     EACH(void *, BlockClient, void *, Handler *, Handler *, void *, long long)                     \
     EACH(void *, Call, void *, const char *, const char *, ...)                                    \
     EACH(int, CreateCommand, void *, const char *, Handler *, const char *, int, int, int)         \
+    EACH(void *, CreateModuleUser, const char *)                                                   \
     EACH(void, FreeCallReply, void *)                                                              \
     EACH(unsigned long long, GetClientId, void *)                                                  \
     EACH(int, GetContextFlags, void *)                                                             \
@@ -17,6 +19,7 @@ typedef int Listener(void *ctx, int type, const char *event, void *key);
     EACH(int, ReplyWithLongLong, void *, long long)                                                \
     EACH(int, ReplyWithSimpleString, void *, const char *)                                         \
     EACH(int, SetModuleAttribs, void *, const char *, int, int)                                    \
+    EACH(int, SetModuleUserACL, void *, const char *)                                              \
     EACH(const char *, StringPtrLen, const void *, size_t *)                                       \
     EACH(int, SubscribeToKeyspaceEvents, void *, int, Listener *)                                  \
     EACH(int, UnblockClient, void *, void *)                                                       \

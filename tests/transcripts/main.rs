@@ -10,7 +10,7 @@
 //! - `config: line` at the start of a case adds a line to redis.conf.
 //! - `COMMAND INFO name` before the first case says how the server describes a command.
 //!   `tests/server/commands/documented.rs` checks this line, and requires one for each command.
-//! - Each case in `guard/` also runs beside the module in `tests/server/guard/neighbour.c`.
+//! - Each case in `guard/` and `commit/` also runs beside the module in `tests/server/guard/neighbour.c`.
 
 #[path = "../server/guard/neighbour.rs"]
 mod neighbour;
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         }
         for case in script.cases {
             let name = format!("{topic}::{}", case.heading);
-            if file.starts_with("guard") {
+            if file.starts_with("guard") || file.starts_with("commit") {
                 let steps = case.steps.clone();
                 tests.push(Trial::test(format!("{name}::beside_the_neighbour"), move || {
                     run(&neighbour::beside(), &steps);

@@ -210,6 +210,7 @@ fn categories_allow_and_forbid_the_commands() {
         ("~* +@all -@write", "LOCK.ACQUIRE k alice 1000", false),
         ("~* +@all -@write", "LOCK.RELEASE k alice", false),
         ("~* +@all -@write", "LOCK.GUARD k 5 SET string x", false),
+        ("~* +@all -@write", "LOCK.COMMIT k 5 2 GET string", false),
         ("~* +@all -@write", "LOCK.FENCE k", true),
         ("~* +@all -@read", "LOCK.INFO k", false),
         ("~* +@all -@blocking", "LOCK.ACQUIRE k alice 1000", false),

@@ -123,7 +123,7 @@ fn described(argument: &Value) -> String {
     let field =
         |name: &str| fields.clone().find(|(field, _)| field == name).map(|(_, value)| value);
     let name = match text(field("name").expect("a name")).as_str() {
-        "limit" | "count" => "n".into(),
+        "limit" | "count" | "replicas" => "n".into(),
         "cooldown-ms" | "cancel-ms" => "ms".into(),
         "raise" => "token".into(),
         name => name.to_owned(),

@@ -223,6 +223,7 @@ fn clients_cannot_send_internal_commands_in_any_way() {
         "unknown redis command",
         "not allowed from script",
         "lock.guard runs plain data commands only",
+        "lock.commit has run nothing",
     ];
     let mut at = Transcript::start();
     at.check("LOCK.ACQUIRE held alice 600000 -> t1");
@@ -236,6 +237,7 @@ fn clients_cannot_send_internal_commands_in_any_way() {
             at.call("tx", call) + &at.call("tx", "EXEC"),
             at.call("", &format!("EVAL \"{script}\" 0")),
             at.call("", &format!("LOCK.GUARD held t1 {call}")),
+            at.call("", &format!("LOCK.COMMIT held t1 3 {call}")),
         ];
         for reply in replies {
             let is_refused = refusals.iter().any(|refusal| reply.to_lowercase().contains(refusal));

@@ -6,7 +6,7 @@ use crate::support::resp::{Wire, command};
 use crate::support::{Server, cluster, random};
 
 /// Possible arguments. BLOCK is left out, because it would block the connection.
-const WORDS: [&str; 34] = [
+const WORDS: [&str; 36] = [
     "k",
     "other",
     "string",
@@ -38,6 +38,8 @@ const WORDS: [&str; 34] = [
     "SESSION",
     "MATCH",
     "RESET",
+    "REPLICAS",
+    "2",
     "SET",
     "INCR",
     "GET",

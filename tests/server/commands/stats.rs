@@ -90,6 +90,7 @@ fn everything_that_happens_is_counted_once() {
         LOCK.RELEASE k alice                        -> 1
         carol:                                      -> t2
         LOCK.GUARD k t1 SET string x                -> STALE...
+        LOCK.COMMIT k t1 2 INCR a 2 INCR b          -> STALE...
         DEL k                                       -> 1
         LOCK.ACQUIRE k dave 1                       -> t3
         EXISTS k                                    => 0
@@ -114,7 +115,7 @@ fn everything_that_happens_is_counted_once() {
         ("session_ends", 1),
         ("forced_breaks", 1),
         ("undelivered_grants", 0),
-        ("stale_guards", 1),
+        ("stale_guards", 2),
         ("last_token", at.token("t4") as u64),
         ("quarantine_left_ms", 0),
         ("stopped", 0),

@@ -120,6 +120,10 @@ fn key_count(form: &str) -> usize {
 pub fn example(form: &str, keys: &[&str]) -> String {
     let count = key_count(form);
     let mut keys = keys[keys.len() - count..].iter();
+    let form = form
+        .replace("argc command arg ", "4 command arg ")
+        .replace("argc command", "3 command")
+        .replace("REPLICAS n", "REPLICAS 0");
     let value = |word: &str| match word {
         "numkeys" => count.to_string(),
         "key" => keys.next().expect("they are counted").to_string(),

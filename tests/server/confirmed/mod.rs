@@ -5,6 +5,7 @@ mod backlog;
 mod breaks;
 mod change;
 mod channel;
+pub mod commit;
 mod denials;
 mod deployments;
 mod doubt;

@@ -3,7 +3,7 @@
 use super::alone_and_beside;
 use crate::support::Transcript;
 
-const CALLS: [&str; 31] = [
+pub const CALLS: [&str; 31] = [
     "GET {1}",
     "EXISTS {1} {2}",
     "MGET {1} {2}",
@@ -39,7 +39,7 @@ const CALLS: [&str; 31] = [
 
 /// Returns whether access was denied. If Redis 7.0 denies a call by a module, the error does not
 /// begin with NOPERM.
-fn is_denied(reply: &str) -> bool {
+pub fn is_denied(reply: &str) -> bool {
     reply.starts_with("NOPERM") || reply.contains("acl verification failed")
 }
 

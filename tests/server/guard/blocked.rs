@@ -6,7 +6,7 @@ use crate::support::{Server, Transcript, Version, compile};
 
 /// Starts a server with the neighbour and with `settings`, on which Alice holds `k` with `t1`.
 /// Returns `None` if the neighbour cannot block writers.
-fn start(settings: &[&str]) -> Option<Transcript> {
+pub fn start(settings: &[&str]) -> Option<Transcript> {
     let mut at = Transcript::with(&[&[neighbour()], settings].concat());
     at.check("LOCK.ACQUIRE k alice 600000 -> t1");
     Version::of(&mut at.client).lets_modules_block_writers().then_some(at)

@@ -4,20 +4,20 @@
 //! Every test also runs beside the module in `neighbour.c`, because a module that listens to
 //! keyspace events changes how Valkey replies.
 
-mod access;
-mod blocked;
+pub mod access;
+pub mod blocked;
 mod calls;
 mod cluster;
 pub mod neighbour;
-mod reads;
+pub mod reads;
 mod refusals;
-mod scan;
+pub mod scan;
 
 use neighbour::{beside, neighbour};
 
 /// Runs a test twice: with the settings of a server without the neighbour, and then with the
 /// neighbour.
-fn alone_and_beside(test: impl Fn(&[&str])) {
+pub fn alone_and_beside(test: impl Fn(&[&str])) {
     test(&[]);
     test(&beside());
 }

@@ -41,14 +41,14 @@ const ARGS: [&str; 30] = [
 ];
 
 /// Returns the reads that LOCK.GUARD allows on this server.
-fn guarded_reads(server: &Server) -> Vec<String> {
+pub fn guarded_reads(server: &Server) -> Vec<String> {
     let mut commands = guarded_in(server, "read");
     assert!(commands.len() > 70, "{commands:?}");
     commands.push("memory usage".into());
     commands
 }
 
-fn calls_of(command: &str, keys: &[&str]) -> Vec<String> {
+pub fn calls_of(command: &str, keys: &[&str]) -> Vec<String> {
     let args = keys.iter().flat_map(|key| ARGS.map(|args| args.replace('K', key)));
     args.map(|args| format!("{command} {args}")).collect()
 }

@@ -23,7 +23,7 @@ pub const KEYS: [&str; 8] =
 
 /// The arguments to try with each command. `K` stands for a key. A ttl of `9999` is so long that no
 /// key expires during the test.
-const ARGS: [&str; 52] = [
+pub const ARGS: [&str; 52] = [
     "K",
     "K 9999",
     "K x",

@@ -1,8 +1,10 @@
-//! Released replicas under a master that asks for their offsets.
+//! Released replicas under a master that asks for their offsets, for grants and for commits.
 
 use super::{CONFIRM, installed};
+use crate::confirmed::commit::in_time;
 use crate::confirmed::large_writes::check_beside_large_writes;
 use crate::support::config::module;
+use crate::support::resp::Wire;
 use crate::support::{Group, Release, catch_up};
 
 for_each_release! {
@@ -26,12 +28,16 @@ fn a_released_replica_reports_when_asked_and_logs_no_error(release: Release) {
     for key in keys {
         master.call(&["SET", key, "mine"]);
     }
-    master.insist("LOCK.ACQUIRE k alice 600000");
+    let token: i64 =
+        redis::from_redis_value(master.insist("LOCK.ACQUIRE k alice 600000")).expect("a token");
     let replicas = [&group.servers[1], &group.servers[2]];
     if confirms {
         check_beside_large_writes(&group.servers[0], replicas, "foo");
     }
+    let commit = format!("LOCK.COMMIT k {token} REPLICAS 2 3 SET stock 9 3 SET winner alice");
+    assert_eq!(in_time(&mut Wire::connect(group.port(0)), &commit), "[OK, OK]");
     for replica in replicas {
+        assert_eq!(replica.client().texts("MGET stock winner"), ["9", "alice"]);
         let mut client = replica.client();
         catch_up(&mut master, &mut client);
         assert!(!replica.log().contains("CRITICAL"));
