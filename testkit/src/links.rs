@@ -1,7 +1,7 @@
 //! The connections of a client, which can fail at any time.
 
 use super::grant::time;
-use redis::{Connection, Value};
+use redis::{Connection, RedisResult, Value};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Duration;
@@ -32,46 +32,57 @@ impl Links {
     /// that sent it. A client that `is_impatient` closes the connection before the reply arrives.
     pub fn call(
         &mut self,
-        mut port: u16,
+        port: u16,
         request: &str,
         is_impatient: bool,
         patience: Duration,
     ) -> (Reply, u16) {
         let words: Vec<&str> = request.split(' ').collect();
-        let mut command = redis::cmd(words[0]);
-        command.arg(&words[1..]);
+        if is_impatient && let Some(link) = self.connect(port, patience) {
+            // An error while sending has the same effect as a lost reply.
+            link.send_packed_command(&command(&words).get_packed_command()).ok();
+            self.close(port);
+            return (Reply::Lost, port);
+        }
+        let (reply, port) =
+            if is_impatient { (None, port) } else { self.query(port, &words, patience) };
+        let reply = match reply {
+            None => Reply::Error("CONNECTION".to_owned()),
+            Some(Ok(Value::Nil)) => Reply::Nil,
+            Some(Ok(Value::Okay)) => Reply::Number(1),
+            Some(Ok(value)) => {
+                Reply::Number(redis::from_redis_value(value).expect("the reply is a number"))
+            }
+            Some(Err(error)) => error.code().map_or(Reply::Lost, |it| Reply::Error(it.to_owned())),
+        };
+        (reply, port)
+    }
+
+    /// Like [`Links::call`], for any reply. The reply is `None` if no server has taken the request.
+    pub fn query(
+        &mut self,
+        mut port: u16,
+        words: &[&str],
+        patience: Duration,
+    ) -> (Option<RedisResult<Value>>, u16) {
         let mut is_asking = false;
         for _ in 0..5 {
             let Some(link) = self.connect(port, patience) else { break };
-            if is_impatient {
-                // An error while sending has the same effect as a lost reply.
-                link.send_packed_command(&command.get_packed_command()).ok();
-                self.close(port);
-                return (Reply::Lost, port);
-            }
             if is_asking && redis::cmd("ASKING").exec(link).is_err() {
                 break;
             }
-            let error = match command.query(link) {
-                Ok(Value::Nil) => return (Reply::Nil, port),
-                Ok(Value::Okay) => return (Reply::Number(1), port),
-                Ok(value) => {
-                    let number = redis::from_redis_value(value).expect("the reply is a number");
-                    return (Reply::Number(number), port);
-                }
+            let error = match command(words).query(link) {
+                Ok(value) => return (Some(Ok(value)), port),
                 Err(error) => error,
             };
-            let Some(code) = error.code() else {
+            if error.code().is_none() {
                 self.close(port);
-                return (Reply::Lost, port);
-            };
-            let Some((address, _)) = error.redirect_node() else {
-                return (Reply::Error(code.to_owned()), port);
-            };
-            is_asking = code == "ASK";
+            }
+            let Some((address, _)) = error.redirect_node() else { return (Some(Err(error)), port) };
+            is_asking = error.code() == Some("ASK");
             port = address.rsplit(':').next().and_then(|it| it.parse().ok()).expect("a port");
         }
-        (Reply::Error("CONNECTION".to_owned()), port)
+        (None, port)
     }
 
     fn close(&mut self, port: u16) {
@@ -88,4 +99,10 @@ impl Links {
         }
         self.connections.get_mut(&port)
     }
+}
+
+fn command(words: &[&str]) -> redis::Cmd {
+    let mut command = redis::cmd(words[0]);
+    command.arg(&words[1..]);
+    command
 }

@@ -147,11 +147,16 @@ fn move_slot(slot: u32, from: &Server, to: &Server, fault: Fault) {
         return;
     }
     open(slot, &mut source, &mut target);
+    move_keys(slot, &mut source, to);
+    give(slot, &mut source, &mut target);
+}
+
+/// Migrates the keys of an open slot, one by one.
+pub fn move_keys(slot: u32, source: &mut Client, to: &Server) {
     let list = format!("CLUSTER GETKEYSINSLOT {slot} 10");
     while let Some(key) = source.texts(&list).first() {
-        migrate(key, &mut source, to);
+        migrate(key, source, to);
     }
-    give(slot, &mut source, &mut target);
 }
 
 fn run(mut cluster: Cluster, trials: u64, faults: &[Fault], aimed: Fault, promised: &[Rule]) {

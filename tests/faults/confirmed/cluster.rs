@@ -25,12 +25,12 @@ const SETTINGS: [&str; 4] = [
     "redislock.max-ttl-ms 6000",
 ];
 
-struct Cluster {
-    hosts: Hosts,
+pub(super) struct Cluster {
+    pub(super) hosts: Hosts,
 }
 
 impl Cluster {
-    fn start(setup: Setup) -> Self {
+    pub(super) fn start(setup: Setup) -> Self {
         let hosts = Hosts::start(3 * SHARDS, setup, &SETTINGS);
         form(&hosts.servers, Layout { masters: SHARDS, replicas_each: 2 });
         let cluster = Self { hosts };
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     /// Returns the slots and the master of each shard.
-    fn shards(&self) -> Vec<(RangeInclusive<u32>, usize)> {
+    pub(super) fn shards(&self) -> Vec<(RangeInclusive<u32>, usize)> {
         let slots = slots_by_port(&mut self.hosts.servers[0].client());
         let host = |port| self.hosts.gates.iter().position(|gate| gate.port() == port);
         let shard = |(first, last, port)| (first..=last, host(port).expect("one of ours"));
@@ -48,7 +48,7 @@ impl Cluster {
 
     /// Restarts servers that no longer reply. Redis 8.8 can loop forever in `clusterNodeGetMaster`
     /// when an old master returns.
-    fn restart_stuck(&mut self) {
+    pub(super) fn restart_stuck(&mut self) {
         pass(Duration::from_secs(1));
         for host in 0..3 * SHARDS {
             let port = self.hosts.servers[host].port();
@@ -60,7 +60,7 @@ impl Cluster {
         }
     }
 
-    fn await_health(&self) {
+    pub(super) fn await_health(&self) {
         await_health(&self.hosts.servers);
         eventually("each master has two replicas", || {
             (0..3 * SHARDS).for_each(|host| self.move_up(host));
@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    fn replicas_of(&self, master: usize) -> [usize; 2] {
+    pub(super) fn replicas_of(&self, master: usize) -> [usize; 2] {
         let port = self.hosts.gates[master].port().to_string();
         let follows = |&host: &usize| {
             let mut client = self.hosts.servers[host].client();

@@ -4,6 +4,7 @@
 
 mod breaks;
 mod cluster;
+mod coupons;
 mod everyday;
 mod hosts;
 mod load;

@@ -104,6 +104,30 @@ impl Watched {
         self.sentinels[campaign.random.usize(..HOSTS)].client()
     }
 
+    /// Replaces the master `old` by the steps of "Planned failover" in docs/FAILOVER.md. Calls
+    /// `once_paused` when the master has stopped its writes.
+    pub(super) fn fail_over_as_planned(&self, old: usize, once_paused: impl FnOnce()) {
+        self.hosts.order(old, "CONFIG SET repl-ping-replica-period 1000000");
+        self.hosts.order(old, "CLIENT PAUSE 60000 WRITE");
+        once_paused();
+        until("the replicas are level", || {
+            let info = self.hosts.info(old, "replication");
+            let offset = info.lines().find_map(|line| line.strip_prefix("master_repl_offset:"));
+            info.matches(&format!("offset={},", offset.expect("an offset"))).count() == 2
+        });
+        let mut sentinel = self.sentinels[old].client();
+        let old_port = self.hosts.gates[old].port();
+        let new_port = eventually("a replica is promoted", || {
+            sentinel.try_call(&["SENTINEL", "FAILOVER", MASTER]).ok();
+            within(RETRY_AFTER, || master_of(&mut sentinel).filter(|port| *port != old_port))
+        });
+        self.hosts.order(old, &format!("REPLICAOF 127.0.0.1 {new_port}"));
+        self.hosts.order(old, "CLIENT KILL TYPE normal");
+        self.hosts.order(old, "CLIENT UNPAUSE");
+        self.hosts.order(old, "CONFIG SET repl-ping-replica-period 1");
+        self.hosts.order(old, "CONFIG REWRITE");
+    }
+
     /// Waits until a sentinel has replaced the master `old`, which has suffered `fault`.
     pub(super) fn replace(&self, old: usize, fault: Fault, campaign: &mut Campaign) {
         if let Fault::Planned = fault {

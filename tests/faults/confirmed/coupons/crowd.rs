@@ -1,0 +1,165 @@
+//! The clients of a campaign. They run the code of `examples/coupons.rs`.
+
+use super::audit::Promise;
+use super::example::{Coupons, Link};
+use crate::support::links::{Links, PATIENCE};
+use crate::support::{pass, until};
+use redis::{ErrorKind, RedisResult, Value};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+const CLIENTS: u64 = 4;
+
+/// How the clients write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// The control: one guard for the stock, and one for the winner.
+    TwoGuards,
+    /// The example as it is.
+    Commit,
+    /// The example with `REPLICAS 2`.
+    BothReplicas,
+}
+
+struct Shared {
+    keys: Coupons,
+    way: Way,
+    ports: Vec<u16>,
+    is_over: AtomicBool,
+    promises: Mutex<Vec<Promise>>,
+    /// Each client passes this gate before it writes.
+    gate: Mutex<()>,
+    at_gate: AtomicU64,
+}
+
+/// The running clients. Dropping this value stops them.
+pub struct Crowd {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Crowd {
+    pub fn start(keys: Coupons, way: Way, ports: Vec<u16>, random: &mut fastrand::Rng) -> Self {
+        let shared = Arc::new(Shared {
+            keys,
+            way,
+            ports,
+            is_over: AtomicBool::new(false),
+            promises: Mutex::default(),
+            gate: Mutex::default(),
+            at_gate: AtomicU64::new(0),
+        });
+        let start = |number| {
+            let client = Client {
+                shared: Arc::clone(&shared),
+                random: random.fork(),
+                links: Links::default(),
+                master: None,
+            };
+            std::thread::spawn(move || client.work(number))
+        };
+        let threads = (0..CLIENTS).map(start).collect();
+        Self { shared, threads }
+    }
+
+    /// Waits until the clients have got more coupons than can have been on their way.
+    pub fn await_coupons(&self) {
+        let count = || self.shared.promises.lock().expect("no panic").len() as u64;
+        let before = count();
+        until("clients get coupons", || count() > before + 2 * CLIENTS);
+    }
+
+    /// Stops the next holder between its read and its writes, until the result is dropped.
+    pub fn stop_a_holder(&self) -> MutexGuard<'_, ()> {
+        let gate = self.shared.gate.lock().expect("no panic");
+        until("a holder is about to write", || self.shared.at_gate.load(Ordering::SeqCst) > 0);
+        gate
+    }
+
+    /// Stops the clients, and returns what they have been told.
+    pub fn stop(mut self) -> Vec<Promise> {
+        self.shared.is_over.store(true, Ordering::SeqCst);
+        self.threads.drain(..).for_each(|it| it.join().expect("a client panicked"));
+        std::mem::take(&mut self.shared.promises.lock().expect("no panic"))
+    }
+}
+
+impl Drop for Crowd {
+    fn drop(&mut self) {
+        self.shared.is_over.store(true, Ordering::SeqCst);
+    }
+}
+
+struct Client {
+    shared: Arc<Shared>,
+    random: fastrand::Rng,
+    links: Links,
+    /// The server of the latest success. After an error, the client tries a random server, which can
+    /// be an old master.
+    master: Option<u16>,
+}
+
+impl Client {
+    fn work(mut self, number: u64) {
+        let shared = Arc::clone(&self.shared);
+        for turn in (0..).take_while(|_| !shared.is_over.load(Ordering::SeqCst)) {
+            let user = format!("user-{number}-{turn}");
+            if let Ok(coupon) = shared.keys.take(&mut self, &user) {
+                let coupon = coupon.expect("the stock lasts");
+                shared.promises.lock().expect("no panic").push(Promise { user, coupon });
+            }
+            // The other campaigns need CPU time too.
+            pass(Duration::from_millis(self.random.u64(..40)));
+        }
+    }
+
+    /// Returns `None` if no server has taken the request.
+    fn query(&mut self, words: &[&str]) -> Option<RedisResult<Value>> {
+        let any = self.shared.ports[self.random.usize(..self.shared.ports.len())];
+        let (reply, port) = self.links.query(self.master.unwrap_or(any), words, PATIENCE);
+        self.master = matches!(reply, Some(Ok(_))).then_some(port);
+        reply
+    }
+
+    /// Sends a guarded write. Repeats it only if it has surely not run.
+    fn guard(&mut self, words: &[&str]) -> RedisResult<Value> {
+        for _ in 0..100 {
+            match self.query(words) {
+                Some(Ok(reply)) => return Ok(reply),
+                Some(Err(error)) if matches!(error.code(), None | Some("STALE")) => break,
+                _ => pass(Duration::from_millis(100)),
+            }
+        }
+        Err((ErrorKind::Client, "the client gives up").into())
+    }
+
+    fn send_once(&mut self, words: &[&str]) -> RedisResult<Value> {
+        self.query(words)
+            .unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::NotConnected).into()))
+    }
+}
+
+impl Link for Client {
+    fn send(&mut self, words: &[&str]) -> RedisResult<Value> {
+        let ["LOCK.COMMIT", lock, token, .., user] = *words else { return self.send_once(words) };
+        let shared = Arc::clone(&self.shared);
+        shared.at_gate.fetch_add(1, Ordering::SeqCst);
+        {
+            let _gate = shared.gate.lock();
+            shared.at_gate.fetch_sub(1, Ordering::SeqCst);
+        }
+        match shared.way {
+            Way::Commit => self.send_once(words),
+            Way::BothReplicas => {
+                self.send_once(&[&words[..3], &["REPLICAS", "2"], &words[3..]].concat())
+            }
+            Way::TwoGuards => {
+                self.guard(&["LOCK.GUARD", lock, token, "DECR", &shared.keys.stock])?;
+                self.guard(&["LOCK.GUARD", lock, token, "RPUSH", &shared.keys.winners, user])
+            }
+        }
+    }
+}

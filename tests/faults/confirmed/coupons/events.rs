@@ -1,0 +1,191 @@
+//! What happens to the master of a campaign.
+
+use super::super::cluster::Cluster;
+use super::super::network::is_master;
+use super::super::sentinel::Watched;
+use super::super::{Fault, Hosts};
+use crate::campaign::Campaign;
+use crate::cluster::{FAILOVER_TIMEOUT, move_keys};
+use crate::support::cluster::{agree, give, open};
+use crate::support::eventually::within;
+use crate::support::everyday::replicas_of;
+use crate::support::{eventually, pass, until};
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The master gets `kill -9`, and a replica replaces it.
+    Kill,
+    /// The master loses its links to all other hosts, but not to its clients.
+    CutZone,
+    PlannedFailover,
+    /// The slot moves to another shard, key by key.
+    Reshard,
+    /// SENTINEL FAILOVER, without a pause of the master.
+    PlainFailover,
+    /// The master gets `kill -9`, and is back before a sentinel would replace it.
+    Restart(Aof),
+}
+
+/// What a master finds of its AOF when it restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aof {
+    Whole,
+    /// The last half second is missing, as after a power failure.
+    Cut,
+    Missing,
+}
+
+impl Event {
+    pub fn promotions(self) -> usize {
+        match self {
+            Self::Kill | Self::CutZone | Self::PlannedFailover | Self::PlainFailover => 1,
+            Self::Reshard | Self::Restart(_) => 0,
+        }
+    }
+}
+
+/// Servers on which a campaign runs.
+pub trait Site {
+    fn hosts(&mut self) -> &mut Hosts;
+
+    /// Waits until all servers have recovered. Returns the master of the key.
+    fn settle(&mut self, key: &str) -> usize;
+
+    fn replicas(&self, master: usize) -> [usize; 2];
+
+    /// Causes an event, and repairs nothing. Calls `on_begin` as soon as the event has begun.
+    fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce());
+}
+
+pub struct Scene<'a> {
+    pub key: &'a str,
+    pub master: usize,
+    pub campaign: &'a mut Campaign,
+}
+
+/// Injects a fault, and waits until one replica follows the other. If the old master came back
+/// before that, it could still get confirmations.
+fn replace(site: &mut impl Site, master: usize, fault: Fault, on_begin: impl FnOnce()) {
+    let replicas = site.replicas(master);
+    let hosts = site.hosts();
+    hosts.inject(fault, master);
+    on_begin();
+    until("one replica follows the other", || {
+        replicas.into_iter().any(|host| hosts.has_replicas(host, 1))
+    });
+}
+
+impl Site for Watched {
+    fn hosts(&mut self) -> &mut Hosts {
+        &mut self.hosts
+    }
+
+    fn settle(&mut self, _key: &str) -> usize {
+        self.await_health();
+        self.hosts.await_all_clear(&[0, 1, 2]);
+        self.await_health()
+    }
+
+    fn replicas(&self, master: usize) -> [usize; 2] {
+        replicas_of(master)
+    }
+
+    fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce()) {
+        let Scene { master, campaign, .. } = scene;
+        match event {
+            Event::Kill => replace(self, master, Fault::Dies, on_begin),
+            Event::CutZone => replace(self, master, Fault::IsCutOff, on_begin),
+            Event::PlannedFailover => self.fail_over_as_planned(master, on_begin),
+            Event::PlainFailover => {
+                on_begin();
+                self.replace(master, Fault::FalseAlarm, campaign);
+            }
+            Event::Restart(aof) => {
+                on_begin();
+                restart(&mut self.hosts, master, aof);
+            }
+            Event::Reshard => panic!("only a cluster has slots"),
+        }
+    }
+}
+
+fn restart(hosts: &mut Hosts, master: usize, aof: Aof) {
+    let folder = hosts.servers[master].directory().join("appendonlydir");
+    let files = fs::read_dir(&folder).expect("an AOF").map(|file| file.expect("a file").path());
+    let is_open = |path: &PathBuf| path.to_string_lossy().ends_with(".incr.aof");
+    let latest = files.filter(is_open).max_by_key(|path| (path.as_os_str().len(), path.clone()));
+    let file = fs::File::options().write(true).open(latest.expect("an AOF")).expect("our own file");
+    let length = file.metadata().expect("a length").len();
+    pass(Duration::from_millis(500));
+    hosts.kill(master, true);
+    match aof {
+        Aof::Whole => {}
+        Aof::Cut => file.set_len(length).expect("our own file"),
+        Aof::Missing => {
+            fs::remove_dir_all(folder).expect("our own folder");
+            // A server that was a replica may have stored the snapshot of its master.
+            fs::remove_file(hosts.servers[master].directory().join("dump.rdb")).ok();
+        }
+    }
+    hosts.heal_server(master);
+}
+
+fn slot_of(cluster: &Cluster, key: &str) -> u32 {
+    cluster.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {key}")) as u32
+}
+
+impl Site for Cluster {
+    fn hosts(&mut self) -> &mut Hosts {
+        &mut self.hosts
+    }
+
+    fn settle(&mut self, key: &str) -> usize {
+        self.restart_stuck();
+        self.await_health();
+        self.hosts.await_all_clear(&Vec::from_iter(0..self.hosts.servers.len()));
+        let slot = slot_of(self, key);
+        let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
+        shard.expect("every slot has an owner").1
+    }
+
+    fn replicas(&self, master: usize) -> [usize; 2] {
+        self.replicas_of(master)
+    }
+
+    fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce()) {
+        let Scene { key, master, campaign } = scene;
+        match event {
+            Event::Kill => replace(self, master, Fault::Dies, on_begin),
+            Event::CutZone => replace(self, master, Fault::IsCutOff, on_begin),
+            Event::PlannedFailover => {
+                let successor = self.replicas(master)[campaign.random.usize(..2)];
+                let port = self.hosts.servers[successor].port();
+                on_begin();
+                // A server aborts a planned failover after five seconds, and does not retry it.
+                eventually("the replica is promoted", || {
+                    self.hosts.order(successor, "CLUSTER FAILOVER");
+                    within(FAILOVER_TIMEOUT, || is_master(port).ok().filter(|it| *it))
+                });
+            }
+            Event::Reshard => {
+                let slot = slot_of(self, key);
+                let mut others = self.shards().into_iter().map(|(_, host)| host);
+                let heir = others.find(|host| *host != master).expect("another shard");
+                let heir = &self.hosts.servers[heir];
+                let mut source = self.hosts.servers[master].client();
+                let mut target = heir.client();
+                agree(&mut source, &mut target);
+                open(slot, &mut source, &mut target);
+                on_begin();
+                pass(campaign.up_to(300));
+                move_keys(slot, &mut source, heir);
+                pass(campaign.up_to(300));
+                give(slot, &mut source, &mut target);
+            }
+            Event::PlainFailover | Event::Restart(_) => panic!("only Sentinel has {event:?}"),
+        }
+    }
+}
