@@ -97,6 +97,20 @@ def test_an_edit_that_does_no_harm(site: Site, lines: str) -> None:
     assert restarts(site)
 
 
+@pytest.mark.parametrize("keeps_users", ["user app on >secret ~* +@all", "aclfile HERE/users.acl"])
+def test_a_failover_copies_the_users_of_an_included_file(site: Site, keeps_users: str) -> None:
+    (site.folder / "users.acl").write_text("user app on >secret ~* +@all\n")
+    (site.folder / "more.conf").write_text(keeps_users.replace("HERE", str(site.folder)))
+    site.use(NO_TITLE, f"include {site.folder}/more.conf")
+    assert verdict(site)["level"] == "PASS"
+    site.server.call("CONFIG", "REWRITE")
+    found = verdict(site)
+    is_harmless = keeps_users.startswith("aclfile")
+    assert found["level"] == ("PASS" if is_harmless else "FAIL")
+    assert is_harmless or "define the same user" in found["text"]
+    assert restarts(site) == is_harmless
+
+
 @pytest.mark.parametrize("patterns", ['""', '"seat:* order:*:pay"', r"""seat:* "\xff*" """])
 def test_the_patterns_of_the_figures_are_text(site: Site, patterns: str) -> None:
     site.use(NO_TITLE)

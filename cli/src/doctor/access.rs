@@ -113,6 +113,8 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
             return Ok(fail(text, "remove its rename-command line"));
         }
     }
+    // Locks work without commits, and older modules lack the command. So a refusal is no fault.
+    let may_commit = refusal(server, &["lock.commit", key, "", "2", "GET", key])?.0 != "NOPERM";
     let mut subscriptions = vec![("subscribe", "doctor:0:grants:0".to_owned())];
     // Only a cluster has shard channels. The channel must be in a slot of this server.
     if let Some(tag) = own_key(server) {
@@ -137,6 +139,8 @@ fn acl(server: &mut Server, key: &str, has_sentinels: bool) -> RedisResult<Findi
     } else if is_key_unknown {
         let text = format!("{user} may use the commands, but not on every key");
         skip(text, "name a key of your locks: redis-lock doctor KEY")
+    } else if !may_commit {
+        pass(format!("{user} may lock {key}, and gets notifications; commits need +lock.commit"))
     } else {
         pass(format!("{user} may lock {key}, and gets notifications"))
     })
