@@ -10,7 +10,7 @@ use crate::support::{Server, random};
 
 const REFUSED: &[u8] = b"-ERR LOCK.COMMIT has run nothing: ";
 
-/// A server whose lock `k` is held, and a connection to it.
+/// A server whose lock is held, and a connection to it.
 struct Site {
     server: Server,
     wire: Wire,
@@ -20,14 +20,22 @@ struct Site {
 impl Site {
     fn start(protocol: u8, settings: &[&str]) -> Self {
         let server = Server::with(settings);
-        let token = server.client().acquired("k", "alice", 3_600_000);
+        let token = server.client().acquired("lock", "alice", 3_600_000);
         let mut wire = Wire::connect(server.port());
         replies(&mut wire, &[format!("HELLO {protocol}")]);
         Self { server, wire, token }
     }
 
     fn commit(&self, commands: &[impl AsRef<str>]) -> String {
-        format!("LOCK.COMMIT k {} {}", self.token, counted(commands))
+        format!("LOCK.COMMIT lock {} {}", self.token, counted(commands))
+    }
+
+    /// Some arguments create further keys, so this deletes all, and acquires the lock again.
+    fn reset(&mut self) {
+        let mut client = self.server.client();
+        client.say("FLUSHALL");
+        self.token = client.acquired("lock", "alice", 3_600_000);
+        refill(&mut self.wire);
     }
 
     fn digests(&self) -> redis::Value {
@@ -57,33 +65,36 @@ fn lines(reply: &[u8]) -> Vec<String> {
     reply.escape_ascii().to_string().split("\\r\\n").map(spelt).collect()
 }
 
-/// Sends each call alone to one server, and as a commit to another one.
-fn compare(protocol: u8) {
-    let mut plain = Site::start(protocol, &[]);
-    let mut other = Site::start(protocol, &[]);
-    let writes = guarded_in(&plain.server, "write").into_iter().map(|command| {
-        let args = KEYS.iter().flat_map(|key| ARGS.map(|args| args.replace('K', key)));
-        Vec::from_iter(args.map(|args| format!("{command} {args}")))
-    });
-    let mut reads = guarded_reads(&plain.server);
-    // Two servers need not agree on that reply.
-    reads.retain(|command| command != "memory usage");
-    let reads = reads.iter().map(|command| calls_of(command, &KEYS));
-    for mut calls in writes.chain(reads) {
-        // That reply has the times of the consumer's calls.
-        calls.retain(|call| !call.ends_with(" FULL"));
-        refill(&mut plain.wire);
-        refill(&mut other.wire);
-        let commits = Vec::from_iter(calls.iter().map(|call| other.commit(&[call])));
-        let pairs =
-            replies(&mut plain.wire, &calls).into_iter().zip(replies(&mut other.wire, &commits));
-        for (call, (alone, seen)) in calls.iter().zip(pairs) {
-            if !(alone[0] == b'-' && seen.starts_with(REFUSED)) {
-                assert_eq!(lines(&seen), lines(&expected(&[alone])), "{call}");
-            }
+/// Commits each call by itself, and compares the replies with those of the plain calls.
+fn assert_same(site: &mut Site, calls: &[String], plain: Vec<Vec<u8>>) {
+    let commits = Vec::from_iter(calls.iter().map(|call| site.commit(&[call])));
+    let committed = replies(&mut site.wire, &commits);
+    for (call, (alone, seen)) in calls.iter().zip(plain.into_iter().zip(committed)) {
+        let is_refused = alone[0] == b'-' && seen.starts_with(REFUSED);
+        let expected = expected(&[alone]);
+        if !is_refused && seen != expected {
+            assert_eq!(lines(&seen), lines(&expected), "{call}");
         }
     }
-    other.server.assert_healthy();
+}
+
+fn compare(protocol: u8) {
+    let mut site = Site::start(protocol, &[]);
+    refill(&mut site.wire);
+    for command in guarded_reads(&site.server) {
+        let calls = calls_of(&command, &KEYS);
+        let plain = replies(&mut site.wire, &calls);
+        assert_same(&mut site, &calls, plain);
+    }
+    for command in guarded_in(&site.server, "write") {
+        let args = KEYS.iter().flat_map(|key| ARGS.map(|args| args.replace('K', key)));
+        let calls = Vec::from_iter(args.map(|args| format!("{command} {args}")));
+        site.reset();
+        let plain = replies(&mut site.wire, &calls);
+        site.reset();
+        assert_same(&mut site, &calls, plain);
+    }
+    site.server.assert_healthy();
 }
 
 #[test]
@@ -116,7 +127,7 @@ const CALLS: [&str; 20] = [
     "ZRANGE K 0 -1 WITHSCORES",
     "XRANGE K - +",
     "SET K",
-    "DEL K k",
+    "DEL K lock",
     "FLUSHALL",
 ];
 
