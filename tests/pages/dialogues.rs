@@ -71,6 +71,12 @@ impl Tokens {
         let is_time = page.contains("-ms\"");
         let mut is_same_word = |(page, server): (&str, &str)| {
             let numbers = page.parse::<u64>().ok().zip(server.parse::<u64>().ok());
+            // The ID of a receipt begins with a token.
+            if let (Some(page), Some(server)) =
+                (page.strip_suffix("-1\""), server.strip_suffix("-1\""))
+            {
+                return self.translate(page) == server;
+            }
             match numbers {
                 Some((page, server)) if page.min(server) > 1 << 40 => {
                     *self.0.entry(page).or_insert(server) == server
@@ -131,4 +137,17 @@ fn the_dialogues_of_the_recipes_work_in_a_cluster() {
     for dialogue in dialogues(&recipes) {
         assert_eq!(difference(dialogue, &mut Cli::start(&server)), None);
     }
+}
+
+#[test]
+fn the_script_of_the_recipes_runs_only_with_a_live_token() {
+    let recipes = pages().into_iter().find(|page| page.path == "docs/RECIPES.md").expect("a page");
+    let script = recipes.text.split("```lua\n").nth(1).and_then(|rest| rest.split("```").next());
+    let script = script.expect("a script");
+    let (_server, mut client) = cluster::alone();
+    let token = client.acquired("lock", "alice", 600_000).to_string();
+    let call = ["EVAL", script, "1", "lock", &token, "news", "sold out"];
+    assert_eq!(client.call(&call), redis::Value::Int(0), "nobody has subscribed");
+    client.release("lock", "alice");
+    assert!(client.error(&call).starts_with("STALE "));
 }
