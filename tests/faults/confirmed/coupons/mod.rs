@@ -13,7 +13,7 @@ use super::Setup;
 use super::cluster::Cluster;
 use super::sentinel::Watched;
 use crate::campaign::Campaign;
-use crate::support::{Server, pass};
+use crate::support::{Client, Server, pass};
 use audit::{Damage, STOCK};
 use crowd::{Crowd, Way};
 use events::{Event, Scene, Site};
@@ -33,8 +33,9 @@ enum Moment {
 struct Outcome {
     coupons: u64,
     damage: Damage,
-    /// Whether a replica was promoted that the event does not call for. On a busy machine, that can
-    /// happen to a master that still gets confirmations.
+    /// Whether a replica was promoted that the event does not call for. A busy machine can cause that,
+    /// and so can a pause that outlasts `down-after-milliseconds`. Two masters may then get
+    /// confirmations.
     had_false_alarm: bool,
 }
 
@@ -68,8 +69,7 @@ fn trial(
     site.cause(event, Scene { key: &stock, master, campaign }, || drop(stop));
     site.hosts().heal();
     let master = site.settle(&stock);
-    // A master without its AOF has lost the stock.
-    site.hosts().order(master, &format!("SET {stock} {STOCK} NX"));
+    refill_if_erased(&mut site.hosts().servers[master].client(), &stock);
     crowd.await_coupons();
 
     let promises = crowd.stop();
@@ -83,6 +83,13 @@ fn trial(
         coupons: promises.len() as u64,
         damage: Damage::of(&promises, left, &winners),
         had_false_alarm: hosts.promotions() > promotions + event.promotions(),
+    }
+}
+
+/// A master without its AOF has lost the stock. A repeated commit may have lowered it below zero.
+fn refill_if_erased(master: &mut Client, stock: &str) {
+    if !master.exists(stock) || master.text(&format!("GET {stock}")).starts_with('-') {
+        master.say(&format!("INCRBY {stock} {STOCK}"));
     }
 }
 
