@@ -33,9 +33,9 @@ enum Moment {
 struct Outcome {
     coupons: u64,
     damage: Damage,
-    /// Whether a replica was promoted that the event does not call for. A busy machine can cause that,
-    /// and so can a pause that outlasts `down-after-milliseconds`. Two masters may then get
-    /// confirmations.
+    /// Whether there were more promotions than the event calls for. A busy machine can cause one,
+    /// and two masters may then get confirmations. A sentinel can also undo a promotion that follows
+    /// soon after another one.
     had_false_alarm: bool,
 }
 
