@@ -10,6 +10,7 @@ use crate::{counters, state};
 use redis_lock_core::Token;
 
 /// Fails unless this server can tell whether a token is live.
+#[inline(always)]
 pub fn check_role() -> Result<(), Error> {
     if !state::is_master() {
         return Err(Error::ReadOnly);
@@ -21,6 +22,8 @@ pub fn check_role() -> Result<(), Error> {
 }
 
 /// Fails unless the token is live.
+// With two callers, the compiler would not inline this, and LOCK.GUARD would get slower.
+#[inline(always)]
 pub fn check_token(ctx: Context<'_>, lock: Name<'_>, token: Token) -> Result<(), Error> {
     let is_live = {
         let at = dispatch::open(ctx, &[lock], Access::Read)?.keys[0];

@@ -212,6 +212,7 @@ const READS: &[&str] = &[
 
 /// Returns whether the command with these words writes or only reads. Returns `None` if it is
 /// not a plain data command.
+#[inline(always)]
 pub fn access_of<'call>(mut words: impl Iterator<Item = &'call [u8]>) -> Option<Access> {
     let name = words.next()?;
     if is_listed(WRITES, name) {
