@@ -62,13 +62,14 @@ impl Coupons {
     /// Gives `user` a coupon, and returns its number. Returns `None` if no coupon is left. After an
     /// error, only the list of winners shows whether the user has got one.
     pub fn take(&self, link: &mut impl Link, user: &str) -> RedisResult<Option<u64>> {
-        // Each user asks only once, so its name can serve as the owner.
+        // Each call needs its own owner. Otherwise two calls would share a token, and so a receipt.
+        let owner = format!("{user}:{:x}", fastrand::u128(..));
         let lease_ms = self.lease_ms.to_string();
-        let acquire = ["LOCK.ACQUIRE", &self.lock, user, &lease_ms, "BLOCK", "0"];
+        let acquire = ["LOCK.ACQUIRE", &self.lock, &owner, &lease_ms, "BLOCK", "0"];
         let token: u64 = insist(link, &acquire)?;
         let coupon = self.take_with_token(link, &token.to_string(), user);
         // A commit that has succeeded stands even if the release fails. The lease ends by itself.
-        insist::<Value>(link, &["LOCK.RELEASE", &self.lock, user]).ok();
+        insist::<Value>(link, &["LOCK.RELEASE", &self.lock, &owner]).ok();
         coupon
     }
 

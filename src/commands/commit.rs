@@ -17,7 +17,7 @@ use crate::server::call::{Invalid, Keys as KeyList, Permission};
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::{deferred, state};
-use redis_lock_core::{Confirmations, Event};
+use redis_lock_core::{Confirmations, Event, Refusal};
 use std::rc::Rc;
 
 pub const COMMAND: Command = Command {
@@ -79,8 +79,10 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if footprint.has_write && flags.is_out_of_memory() {
         check_permission(permission(ctx, &[lock]))?;
     }
-    // A token that is live during a doubt may have ended on another master.
-    dispatch::check_loss_is_sure(state::boot_now())?;
+    let now = state::now();
+    if let Some(quarantine) = state::read(|engine| engine.quarantine_of_commits(now)) {
+        return Err(Error::Refused(Refusal::Quarantine(quarantine)));
+    }
     guarded::check_token(ctx, lock, token)?;
 
     let batch = Rc::new(Batch::default());

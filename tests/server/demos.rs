@@ -10,7 +10,7 @@ mod coupons;
 mod transfers;
 
 use crate::support::Server;
-use coupons::{Demo, Mode};
+use coupons::{Coupons, Demo, Mode};
 use std::time::Duration;
 
 #[test]
@@ -24,6 +24,26 @@ fn with_the_lock_no_coupon_is_handed_out_twice() {
     assert!(without_lock > COUPONS, "the test proves nothing");
     assert_eq!(server.client().number("DBSIZE"), 0, "the demo leaves nothing behind");
     server.assert_healthy();
+}
+
+/// A connection that never sends a release, as if a failover had lost it.
+struct WithoutRelease(crate::support::Client);
+
+impl coupons::Link for WithoutRelease {
+    fn send(&mut self, words: &[&str]) -> redis::RedisResult<redis::Value> {
+        if words[0] == "LOCK.RELEASE" { Ok(redis::Value::Int(1)) } else { self.0.try_call(words) }
+    }
+}
+
+#[test]
+fn the_next_coupon_of_a_user_is_no_repeat_of_the_last_one() {
+    let server = Server::start();
+    let mut link = WithoutRelease(server.client());
+    let keys = Coupons { lease_ms: 3_000, ..Coupons::new("sale") };
+    link.0.say("SET sale:stock 5");
+    let taken = [(); 2].map(|()| keys.take(&mut link, "alice").expect("every call works"));
+    assert_eq!(taken, [Some(5), Some(4)]);
+    assert_eq!(link.0.texts("LRANGE sale:winners 0 -1"), ["alice", "alice"]);
 }
 
 #[test]

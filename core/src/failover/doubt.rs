@@ -107,7 +107,7 @@ impl Reason {
             Self::Crash => ReasonText {
                 name: "crash",
                 verdict: "waits because a server has crashed",
-                explanation: "a server has crashed: two servers that have forgotten nothing end the wait",
+                explanation: "a server has crashed: two servers that remember their locks end the wait",
             },
         }
     }

@@ -1,7 +1,7 @@
 //! In a cluster, a commit runs only if this server will serve all of its commands.
 
 use crate::support::Transcript;
-use crate::support::cluster::{alone, give, migrate, open, two};
+use crate::support::cluster::{alone, give, migrate, open, two, wait_for_health};
 
 #[test]
 fn all_keys_must_be_in_the_slot_of_the_lock() {
@@ -23,8 +23,13 @@ fn all_keys_must_be_in_the_slot_of_the_lock() {
 #[test]
 fn no_commit_runs_on_either_side_of_an_open_slot() {
     let (source, target) = two();
-    let mut from = source.client();
-    let mut to = target.client();
+    // Under valgrind, a node can be silent for longer than the usual node timeout.
+    let mut clients = [source.client(), target.client()];
+    for client in &mut clients {
+        client.say("CONFIG SET cluster-node-timeout 600000");
+    }
+    wait_for_health(&mut clients);
+    let [mut from, mut to] = clients;
     let slot = from.number("CLUSTER KEYSLOT {job}k") as u32;
     let token = from.acquired("{job}k", "alice", 600_000);
     from.say("SET {job}n 1");

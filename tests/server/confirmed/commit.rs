@@ -1,10 +1,10 @@
 //! The reply of `LOCK.COMMIT` waits until replicas have its writes.
 
-use super::{Trio, confirmed, number, withheld_request};
+use super::{SETTINGS, Trio, confirmed, number, withheld_request};
 use crate::commit::counted;
 use crate::guard::neighbour::neighbour;
 use crate::support::resp::Wire;
-use crate::support::{Client, Server, Transcript, eventually, now, until};
+use crate::support::{Client, Server, Transcript, eventually, now, replica_of, until};
 use std::time::Duration;
 
 const UNCONFIRMED: &str = "UNBLOCKED too few replicas have confirmed the commit in time: its \
@@ -149,6 +149,19 @@ fn a_master_in_doubt_runs_nothing_although_the_token_is_live() {
         assert!(error.starts_with("QUARANTINE "), "{error}");
     }
     assert!(!master.exists("n"));
+}
+
+/// Two of three replicas could confirm a commit, and the third be promoted.
+#[test]
+fn a_master_with_three_replicas_runs_nothing() {
+    let (trio, commit) = holding(&[]);
+    let mut master = trio.client(0);
+    let third = replica_of(&trio.servers[0], &SETTINGS);
+    master.wait_for("redislock_quarantine_cause", "replicas");
+    let error = master.error_of(&format!("{commit} REPLICAS 2 2 INCR n"));
+    assert!(error.starts_with("QUARANTINE ") && error.contains("more than two"), "{error}");
+    drop(third);
+    assert_eq!(in_time(&mut Wire::connect(trio.port(0)), &format!("{commit} 2 GET n")), "[nil]");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub const OTHER_GROUP: Reason = Reason {
 pub const CRASH: Reason = Reason {
     name: "crash",
     cause: "a server has crashed",
-    remedy: "two servers that have forgotten nothing end the wait",
+    remedy: "two servers that remember their locks end the wait",
 };
 
 /// Checks that a master with a replica refuses a free lock, and that the error, INFO and the log name
