@@ -128,14 +128,17 @@ impl Context<'_> {
         if self.version().number >= HAS_DRY_RUN {
             return self.call(name, c"CEDv", args).1 == Some(libc::EACCES);
         }
-        if let Some(user) = user.0 {
+        // Servers before 7.0.6 lack this function. They must get the error that names their version.
+        // SAFETY: the module looks up all API functions before any of its other code runs.
+        let set_user = unsafe { raw::RedisModule_SetContextUser };
+        if let (Some(user), Some(set_user)) = (user.0, set_user) {
             // The call repeats the check that has just failed, for the same user. So it cannot run.
             // SAFETY: `Context` and `User` guarantee valid pointers, and the context forgets the
             // user before it is freed.
             unsafe {
-                server!(RedisModule_SetContextUser)(self.as_ptr(), user.as_ptr());
+                set_user(self.as_ptr(), user.as_ptr());
                 self.call(name, c"C!Ev", args);
-                server!(RedisModule_SetContextUser)(self.as_ptr(), std::ptr::null());
+                set_user(self.as_ptr(), std::ptr::null());
             }
         }
         true
