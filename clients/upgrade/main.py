@@ -11,6 +11,7 @@ The output of each check is in target/upgrade.
 
 import fcntl
 import os
+import resource
 import shutil
 import subprocess
 import sys
@@ -97,6 +98,9 @@ def main(client: str, words: str) -> None:
 
 if __name__ == "__main__":
     module, client, words = sys.argv[1:]
+    # Up to 0.6.0, Rust's tests can need more open files than the 1,024 of a login shell.
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 4096)), hard))
     # The tests of the releases need a module whose path has no space.
     with TemporaryDirectory() as copies:
         os.environ["REDIS_LOCK_MODULE"] = shutil.copy(module, copies)
