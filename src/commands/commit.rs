@@ -45,7 +45,7 @@ const ONE_COMMAND: &[Arg] = &[
     Arg::new(c"arg", ArgKind::String).repeated(),
 ];
 
-/// What the commands of a commit use.
+/// The keys that a commit's commands use, and whether one of the commands writes.
 #[derive(Default)]
 struct Footprint<'call> {
     keys: KeyList<'call>,
@@ -119,10 +119,9 @@ fn confirmations(replicas: Option<u8>) -> Result<Option<Confirmations>, Error> {
 fn inspect<'call>(
     ctx: Context<'_>,
     args: &Arguments<'_>,
-    lock: Name<'_>,
+    lock: Name<'call>,
     commands: &[&[Name<'call>]],
 ) -> Result<Footprint<'call>, Error> {
-    let is_cluster = dispatch::is_cluster();
     let mut footprint = Footprint::default();
     for (number, words) in (1..).zip(commands) {
         let unknown = || args.wrong_argc(number, "is unknown to this server");
@@ -132,7 +131,7 @@ fn inspect<'call>(
             }
             return Err(Error::CommitCommand(number, guarded::why_not_plain(ctx, words[0])));
         };
-        let keys = guarded::keys_of(ctx, words).map_err(|invalid| match invalid {
+        let mut keys = guarded::keys_of(ctx, words).map_err(|invalid| match invalid {
             Invalid::Unknown => unknown(),
             Invalid::Arity => args.wrong_argc(number, "has the wrong number of arguments"),
         })?;
@@ -143,11 +142,12 @@ fn inspect<'call>(
         if keys.iter().any(|key| key.bytes() == lock.bytes()) {
             return Err(Error::CommitKey(number));
         }
-        if is_cluster && !guarded::are_in_slot_of(lock, &keys) {
-            footprint.other_slot.get_or_insert(number);
-        }
         footprint.keys.extend_from_slice(&keys);
         footprint.has_write |= access == Access::Write;
+        keys.push(lock);
+        if !dispatch::have_one_slot(&keys) {
+            footprint.other_slot.get_or_insert(number);
+        }
     }
     Ok(footprint)
 }

@@ -87,12 +87,12 @@ fn check_keys(
     if !is_cluster {
         return Ok(());
     }
-    if !guarded::are_in_slot_of(lock, &keys) {
+    keys.push(lock);
+    if !dispatch::have_one_slot(&keys) {
         return Err(Error::GuardedSlot);
     }
     // While a cluster slot migrates, some of its keys are already on another server. A read
     // must not take such a key for a missing one, also if this server is full.
-    keys.push(lock);
     match permission_at_any_size(ctx, &keys) {
         Permission::NotHere => Err(Error::TryAgain),
         Permission::Granted | Permission::Refused(_) => Ok(()),

@@ -1,7 +1,6 @@
 //! The checks that LOCK.GUARD and LOCK.COMMIT make before they run a command.
 
 use super::dispatch;
-use crate::cluster::slot_of;
 use crate::error::Error;
 use crate::server::api::Access;
 use crate::server::call::{Invalid, Keys};
@@ -54,12 +53,6 @@ pub fn why_not_plain(ctx: Context<'_>, command: Name<'_>) -> &'static str {
     } else {
         "use a script with LOCK.FENCE"
     }
-}
-
-/// Returns whether all keys are in the cluster slot of the lock. The server checks only that slot.
-pub fn are_in_slot_of(lock: Name<'_>, keys: &[Name<'_>]) -> bool {
-    let slot = slot_of(lock.bytes());
-    keys.iter().all(|key| slot_of(key.bytes()) == slot)
 }
 
 /// Returns the keys of a plain data command.

@@ -121,8 +121,8 @@ impl Context<'_> {
     }
 
     /// Lets the server itself refuse a command that [`User::may_run`] has refused, so that ACL LOG
-    /// names the right reason. Returns false if the server allows it after all, as it can for a user
-    /// that another module has created.
+    /// names the right reason. Returns false if the server allows the command after all. That happens
+    /// if another module has created the user.
     fn refuses(self, user: &User, command: &[Name<'_>]) -> bool {
         let (name, args) = (command[0].up_to_zero(), &command[1..]);
         if self.version().number >= HAS_DRY_RUN {

@@ -82,10 +82,7 @@ impl Batch {
         if is_complete {
             return Some(self.take_reply());
         }
-        if !ctx.flags().can_block() {
-            return None;
-        }
-        self.send_to(ctx.block(|_client| {})?);
+        self.send_to(ctx.block_for_promise()?);
         Some(Reply::Later)
     }
 
