@@ -93,13 +93,29 @@ impl Cluster {
         replicas.try_into().expect("two replicas")
     }
 
-    fn slot(&self, key: u32) -> u32 {
-        self.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {}", lock(key))) as u32
+    pub(super) fn slot(&self, key: &str) -> u32 {
+        self.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {key}")) as u32
+    }
+
+    pub(super) fn master_of(&self, key: &str) -> usize {
+        let slot = self.slot(key);
+        let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
+        shard.expect("every slot has an owner").1
+    }
+
+    /// Sends a form of CLUSTER FAILOVER to a replica, and waits until that replica is the master.
+    pub(super) fn promote(&self, successor: usize, command: &str) {
+        let mut replica = self.hosts.servers[successor].client();
+        // A server aborts a planned failover after five seconds, and does not retry it.
+        eventually("the replica is promoted", || {
+            replica.try_call(&command.split(' ').collect::<Vec<_>>()).ok();
+            within(FAILOVER_TIMEOUT, || is_master(&mut replica))
+        });
     }
 
     /// Returns the locks in a range of slots.
     fn locks_in(&self, slots: &RangeInclusive<u32>) -> Vec<u32> {
-        (0..Self::HABITS.keys).filter(|&key| slots.contains(&self.slot(key))).collect()
+        (0..Self::HABITS.keys).filter(|&key| slots.contains(&self.slot(&lock(key)))).collect()
     }
 }
 
@@ -120,7 +136,6 @@ impl Deployment for Cluster {
         campaign.random.shuffle(&mut replicas);
         let [successor, other] = replicas;
         let fault = self.hosts.strike(*master, other, self.locks_in(slots), campaign);
-        let mut replica = self.hosts.servers[successor].client();
         let command = match fault {
             Fault::Planned => "CLUSTER FAILOVER",
             Fault::FalseAlarm if campaign.random.bool() => "CLUSTER FAILOVER FORCE",
@@ -134,11 +149,7 @@ impl Deployment for Cluster {
                 clients.iter_mut().any(is_promoted).then_some(())
             });
         } else {
-            // A server aborts a planned failover after five seconds, and does not retry it.
-            eventually("the replica is promoted", || {
-                replica.try_call(&command.split(' ').collect::<Vec<_>>()).ok();
-                within(FAILOVER_TIMEOUT, || is_master(&mut replica))
-            });
+            self.promote(successor, command);
         }
         // Sometimes, the old master returns before the other replica follows the new one.
         pass_outage(campaign);
@@ -149,9 +160,7 @@ impl Deployment for Cluster {
 
     fn aim(&mut self) -> Target {
         self.await_health();
-        let slot = self.slot(KEY);
-        let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
-        let (_, master) = shard.expect("every slot has an owner");
+        let master = self.master_of(&lock(KEY));
         let [successor, other] = self.replicas_of(master);
         self.hosts.order(other, "CONFIG SET cluster-replica-no-failover yes");
         let mut target = self.hosts.aim(master, [successor, other]);

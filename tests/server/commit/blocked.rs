@@ -1,8 +1,7 @@
 //! On Valkey, another module can hold back the replies of a commit's commands. Redis does not let a
 //! module block a writer, so these tests end at once on Redis.
 
-use crate::guard::blocked::start;
-use crate::support::compile;
+use crate::guard::blocked::{start, start_with_caller};
 
 #[test]
 fn the_commands_run_at_once_and_the_reply_waits_for_the_last_of_them() {
@@ -45,9 +44,7 @@ fn an_error_that_is_held_back_is_not_reported_as_a_success() {
 
 #[test]
 fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let caller = compile("tests/server/commands/caller.c", directory.path());
-    let Some(mut at) = start(&[&format!("loadmodule {}", caller.display())]) else { return };
+    let Some(mut at) = start_with_caller() else { return };
     at.check(
         "
         alice: HELLO 3

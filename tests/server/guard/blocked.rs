@@ -12,6 +12,13 @@ pub fn start(settings: &[&str]) -> Option<Transcript> {
     Version::of(&mut at.client).lets_modules_block_writers().then_some(at)
 }
 
+/// Like [`start`], with the module whose command CALL runs another command.
+pub fn start_with_caller() -> Option<Transcript> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let caller = compile("tests/server/commands/caller.c", directory.path());
+    start(&[&format!("loadmodule {}", caller.display())])
+}
+
 #[test]
 fn the_write_happens_at_once_and_its_reply_keeps_its_place_in_a_pipeline() {
     let Some(mut at) = start(&[]) else { return };
@@ -93,9 +100,7 @@ fn an_expired_key_does_not_cost_getset_its_reply() {
 
 #[test]
 fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let caller = compile("tests/server/commands/caller.c", directory.path());
-    let Some(mut at) = start(&[&format!("loadmodule {}", caller.display())]) else { return };
+    let Some(mut at) = start_with_caller() else { return };
     at.check(
         "
         alice: HELLO 3
@@ -122,9 +127,7 @@ fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
 /// The deletion of an expired key is an event, in which the neighbour blocks the reader.
 #[test]
 fn a_read_never_waits_for_a_search_index() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let caller = compile("tests/server/commands/caller.c", directory.path());
-    let Some(mut at) = start(&[&format!("loadmodule {}", caller.display())]) else { return };
+    let Some(mut at) = start_with_caller() else { return };
     at.check(
         "
         DEBUG SET-ACTIVE-EXPIRE 0

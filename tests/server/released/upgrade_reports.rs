@@ -1,4 +1,4 @@
-//! Released replicas under a master that asks for their offsets, for grants and for commits.
+//! Released replicas report their offsets when a current master asks, and so confirm its grants and commits.
 
 use super::{CONFIRM, installed};
 use crate::confirmed::commit::in_time;

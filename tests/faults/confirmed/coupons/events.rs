@@ -1,15 +1,13 @@
-//! What happens to the master of a campaign.
+//! The failures, failovers and reshards that a campaign causes.
 
 use super::super::cluster::Cluster;
-use super::super::network::is_master;
 use super::super::sentinel::Watched;
 use super::super::{Fault, Hosts};
 use crate::campaign::Campaign;
-use crate::cluster::{FAILOVER_TIMEOUT, move_keys};
+use crate::cluster::move_keys;
 use crate::support::cluster::{agree, give, open};
-use crate::support::eventually::within;
 use crate::support::everyday::replicas_of;
-use crate::support::{eventually, pass, until};
+use crate::support::{pass, until};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,7 +27,7 @@ pub enum Event {
     Restart(Aof),
 }
 
-/// What a master finds of its AOF when it restarts.
+/// The state of a master's AOF at its restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aof {
     Whole,
@@ -133,10 +131,6 @@ fn restart(hosts: &mut Hosts, master: usize, aof: Aof) {
     hosts.heal_server(master);
 }
 
-fn slot_of(cluster: &Cluster, key: &str) -> u32 {
-    cluster.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {key}")) as u32
-}
-
 impl Site for Cluster {
     fn hosts(&mut self) -> &mut Hosts {
         &mut self.hosts
@@ -146,9 +140,7 @@ impl Site for Cluster {
         self.restart_stuck();
         self.await_health();
         self.hosts.await_all_clear(&Vec::from_iter(0..self.hosts.servers.len()));
-        let slot = slot_of(self, key);
-        let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
-        shard.expect("every slot has an owner").1
+        self.master_of(key)
     }
 
     fn replicas(&self, master: usize) -> [usize; 2] {
@@ -162,16 +154,11 @@ impl Site for Cluster {
             Event::CutZone => replace(self, master, Fault::IsCutOff, on_begin),
             Event::PlannedFailover => {
                 let successor = self.replicas(master)[campaign.random.usize(..2)];
-                let port = self.hosts.servers[successor].port();
                 on_begin();
-                // A server aborts a planned failover after five seconds, and does not retry it.
-                eventually("the replica is promoted", || {
-                    self.hosts.order(successor, "CLUSTER FAILOVER");
-                    within(FAILOVER_TIMEOUT, || is_master(port).ok().filter(|it| *it))
-                });
+                self.promote(successor, "CLUSTER FAILOVER");
             }
             Event::Reshard => {
-                let slot = slot_of(self, key);
+                let slot = self.slot(key);
                 let mut others = self.shards().into_iter().map(|(_, host)| host);
                 let heir = others.find(|host| *host != master).expect("another shard");
                 let heir = &self.hosts.servers[heir];
