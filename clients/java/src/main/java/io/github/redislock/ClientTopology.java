@@ -16,6 +16,9 @@ final class ClientTopology implements Topology {
     /** A proxy may close the connection in place of refusing SENTINEL. */
     private static final int MAX_FIRST_TRIES = 3;
 
+    private static final String WARNING = "Locks.of(client) can follow a sentinel that is cut off: use "
+            + "Locks.of(client, uri), or give SpringLocks a factory that is no subclass";
+
     private final Router router;
     private final Loop.Timer timer;
     /** The commands that await the sentinels after a rest, in which the master may have changed. */
@@ -28,6 +31,7 @@ final class ClientTopology implements Topology {
     private @Nullable Sentinel sentinel;
 
     private boolean hasStarted;
+    private boolean hasWarned;
     private boolean isResting;
     private int failures;
 
@@ -85,6 +89,8 @@ final class ClientTopology implements Topology {
         asked.send(List.of("SENTINEL", "MASTERS"), reply -> {
             timer.set(Loop.now() + SentinelTopology.LOOKUP_PAUSE_MS);
             if (reply.value() instanceof List<?> masters) {
+                if (!hasWarned) router.loop.warn(WARNING);
+                hasWarned = true;
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters) {
                     String name = String.valueOf(Reply.fieldsOf(master).get("name"));

@@ -19,14 +19,21 @@ final class Epochs {
      * reset the epochs.
      */
     private static final int STANDS_TIME_MS = 10_000;
-    /** The epoch of a sentinel that does not tell it. */
-    private static final long NO_EPOCH = -1;
+    /** Stands for a number that a sentinel does not tell. */
+    private static final long UNKNOWN = -1;
+
+    private static final String RISK = "so the locks can follow a sentinel that is cut off";
 
     /** What one sentinel has said, and its open question. */
     private static final class View {
         final Sentinel sentinel;
         String master = "";
         long epoch;
+        /** How many other sentinels it knows. */
+        long others;
+        /** Whether a question has ended, with or without a reply. */
+        boolean wasTried;
+
         double repliedAt = -Loop.NEVER;
         /** Is NEVER after a reply, until a question has none. */
         double expiry = -Loop.NEVER;
@@ -81,25 +88,39 @@ final class Epochs {
 
     private void onEnd(View view, Reply fields, Reply address) {
         view.isAsked = false;
+        view.wasTried = true;
         view.isSlow = Loop.now() > view.due;
         if (address.value() instanceof String master) {
             view.master = master;
-            view.epoch = epochIn(fields);
+            if (fields.is("NOPERM")) warnOnce("a sentinel denies its epoch, " + RISK + ": " + fields.text());
+            view.epoch = numberIn(fields, "config-epoch");
+            view.others = numberIn(fields, "num-other-sentinels");
             view.repliedAt = Loop.now();
             view.expiry = Loop.NEVER;
         }
+        warnOfLoneSentinel();
         if (survey != null) survey.onEnd(address);
     }
 
-    private long epochIn(Reply fields) {
-        if (fields.is("NOPERM") && !hasWarned) {
-            hasWarned = true;
-            router.loop.warn(
-                    "a sentinel denies its epoch, so the locks can follow a sentinel that is cut off: {}",
-                    fields.text());
-        }
-        Object epoch = Reply.fieldsOf(fields.value()).get("config-epoch");
-        return epoch instanceof String digits && digits.matches("\\d{1,18}") ? Long.parseLong(digits) : NO_EPOCH;
+    /** A sentinel that has neither replied nor failed may only be slow, so it delays the warning. */
+    private void warnOfLoneSentinel() {
+        List<View> usable = views.stream()
+                .filter(view -> !view.master.isEmpty() || !view.wasTried)
+                .toList();
+        if (usable.size() != 1 || usable.get(0).others < 1 || router.isClosed()) return;
+        long groupSize = usable.get(0).others + 1;
+        warnOnce("only one of " + groupSize + " sentinels can be asked, " + RISK + ": list all of them");
+    }
+
+    private void warnOnce(String text) {
+        if (hasWarned) return;
+        hasWarned = true;
+        router.loop.warn("{}", text);
+    }
+
+    private static long numberIn(Reply fields, String name) {
+        Object number = Reply.fieldsOf(fields.value()).get(name);
+        return number instanceof String digits && digits.matches("\\d{1,18}") ? Long.parseLong(digits) : UNKNOWN;
     }
 
     /** One lookup, from its questions to its choice. */
@@ -134,7 +155,7 @@ final class Epochs {
         private void choose() {
             List<View> candidates =
                     views.stream().filter(view -> begun < view.expiry).toList();
-            boolean haveEpochs = candidates.stream().noneMatch(view -> view.epoch == NO_EPOCH);
+            boolean haveEpochs = candidates.stream().noneMatch(view -> view.epoch == UNKNOWN);
             Comparator<View> byEpoch = Comparator.comparingLong(view -> haveEpochs ? view.epoch : 0);
             View winner = Collections.max(candidates, byEpoch.thenComparing(view -> view.repliedAt >= begun));
             Collections.rotate(views, -views.indexOf(winner));

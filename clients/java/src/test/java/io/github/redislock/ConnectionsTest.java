@@ -125,6 +125,8 @@ class ConnectionsTest extends Scene {
         Server sentinel = closeLater(Server.sentinel(server));
         Server next = closeLater(new Server());
         String address = "redis-sentinel://127.0.0.1:" + sentinel.port + "#main";
+        String warning = "use Locks.of(client, uri)"; // Only this test gives sentinels to `Locks.of(client)`.
+        assertEquals(0, Log.count(warning));
         Locks ofClient = closeLater(Locks.of(closeLater(RedisClient.create(address))));
         Locks ofAddress = closeLater(Locks.connect(address));
         awaitRest(sentinel);
@@ -133,6 +135,7 @@ class ConnectionsTest extends Scene {
         ofClient.acquire("a").close();
         ofAddress.acquire("b").close();
         assertEquals(0, server.calls("lock.acquire"));
+        assertEquals(1, Log.count(warning));
     }
 
     @Test
