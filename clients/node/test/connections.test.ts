@@ -105,6 +105,27 @@ suite('connections', {
     await write();
   },
 
+  async 'the name of a sentinel that hangs in the resolver is rarely tried again'(scene) {
+    const server = await scene.server();
+    const { port } = await scene.bareServer(`sentinel monitor main ${host} ${server.port} 1`);
+    const nodes = JSON.stringify([{ host, port }, { host: 'gone.test', port }]);
+    const clients = {
+      'ioredis': `new (await import('ioredis')).Redis({ name: 'main', sentinels: ${nodes} })`,
+      'node-redis': `await (await import('redis')).createSentinel({ name: 'main', sentinelRootNodes: ${nodes} }).connect()`,
+    };
+    const program = scene.node(`
+      import dns from 'node:dns';
+      import { setTimeout as sleep } from 'node:timers/promises';
+      import { Locks } from 'redis-lock-client';
+      const client = ${clients[scene.library]};
+      let lookups = 0;
+      dns.lookup = () => lookups++;
+      await new Locks(client).using('k', () => sleep(11_000));
+      console.log('lookups:', String(lookups));`);
+    await program.prints(/lookups: \d/);
+    assert.match(program.output, /lookups: [12]\n/);
+  },
+
   async 'a server that has never replied'(scene) {
     const { server, locks } = await scene.simple();
     await server.kill();
