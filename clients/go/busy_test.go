@@ -28,10 +28,10 @@ func together(t *testing.T, calls int, call func(number int) error) {
 }
 
 // startSentinel starts a sentinel that calls its master "main".
-func startSentinel(t *testing.T, master *server) *server {
+func startSentinel(t *testing.T, master *server, settings ...string) *server {
 	file := filepath.Join(t.TempDir(), "sentinel.conf")
 	line := "sentinel monitor main " + strings.Replace(master.address, ":", " ", 1) + " 1\n"
-	check(t, os.WriteFile(file, []byte(line), 0o600))
+	check(t, os.WriteFile(file, []byte(line+strings.Join(settings, "\n")), 0o600))
 	return startProcess(t, file, "--sentinel")
 }
 
@@ -87,6 +87,46 @@ func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
 			}
 			together(t, 3*poolSize, func(number int) error { return locks.Do(t.Context(), fmt.Sprint(number), nothing) })
 		})
+	}
+}
+
+// Only deadlines can free the connections of this client. Each lock takes another one that is silent.
+func TestAForgottenPoolRecoversWithOnlyTheTimeoutsOfContexts(t *testing.T) {
+	t.Parallel()
+	const poolSize = 4
+	s := startServer(t)
+	var count, upTo atomic.Int64
+	options := &redis.Options{Addr: s.address, PoolSize: poolSize, ContextTimeoutEnabled: true, ReadTimeout: -1}
+	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return muted{conn, count.Add(1), &upTo}, err
+	}
+	client := closing(t, redis.NewClient(options))
+	logger, _ := logFile(t)
+	locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(time.Second)))
+	together(t, poolSize, func(int) error { return client.Do(t.Context(), "WAIT", 1, 500).Err() })
+	check(t, locks.Do(t.Context(), "key", nothing))
+	upTo.Store(count.Load())
+	together(t, poolSize, func(number int) error {
+		_ = locks.Do(t.Context(), fmt.Sprint(number), nothing)
+		return nil
+	})
+	eventually(t, "a free lock is granted", func() bool { return locks.Do(t.Context(), "free", nothing) == nil })
+}
+
+func TestTheLimitForASilentConnectionLeavesOutTheWaitForThePool(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{
+		Addr: s.address, PoolSize: 1, ContextTimeoutEnabled: true, ReadTimeout: -1,
+	}))
+	logger, _ := logFile(t)
+	mutex := closing(t, redislock.New(client, longLease, logger)).Mutex("key")
+	go client.Do(t.Context(), "BLPOP", "nothing", 7)
+	eventually(t, "the pool is busy", func() bool { return s.calls(t, "blpop") > 0 })
+	lock(t, t.Context(), mutex)
+	if misses := client.PoolStats().Misses; misses != 1 {
+		t.Error("the pool has opened ", misses, " connections")
 	}
 }
 

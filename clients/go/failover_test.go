@@ -2,6 +2,7 @@ package redislock_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"runtime/pprof"
 	"slices"
@@ -111,6 +112,41 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 		check(t, locks.Guard(ctx, "key", token, "SET", "guest", "alice").Err())
 		check(t, master.Get(ctx, "guest").Err())
 	}
+}
+
+// The listed sentinel names the old master, as in a zone that is cut off.
+func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
+	t.Parallel()
+	old, next := startServer(t), startServer(t)
+	sound := startSentinel(t, next, "sentinel config-epoch main 1")
+	// The other sentinel must not hear of the listed one, or it would correct its view.
+	check(t, sound.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
+	listed := startSentinel(t, old, knows(sound))
+	check(t, next.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
+	logger, logged := logFile(t)
+	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
+	eventually(t, "the new master refuses the lock", func() bool {
+		return errors.Is(locks.Do(t.Context(), "key", nothing), redislock.ErrTaken)
+	})
+
+	listed.kill()
+	announce(t, sound, old)
+	eventually(t, "the discovered sentinel is enough", func() bool { return locks.Do(t.Context(), "key", nothing) == nil })
+	if count := logged("cut off"); count != 0 {
+		t.Error(count, " warnings")
+	}
+}
+
+// knows returns the setting with which a sentinel remembers another one.
+func knows(other *server) string {
+	return "sentinel known-sentinel main " + strings.Replace(other.address, ":", " ", 1) + " " + strings.Repeat("a", 40)
+}
+
+func TestNewFailoverAcceptsADialTimeoutWithoutALimit(t *testing.T) {
+	t.Parallel()
+	options := failoverTo(startSentinel(t, startServer(t)))
+	options.DialTimeout = -1
+	check(t, closing(t, redislock.NewFailover(options)).Do(t.Context(), "key", nothing, redislock.WithWait(0)))
 }
 
 // awaitMutexWait returns when a goroutine waits for a mutex inside the function.
