@@ -306,7 +306,12 @@ impl Router {
             return Err(silence);
         }
         (route.on_silence)();
-        reply.await
+        // The next master can extend the lease for ever, so no loss would end a guarded command.
+        tokio::select! {
+            biased;
+            reply = reply => reply,
+            silence = master.frozen(connection), if route.lane == Lane::Guards => Err(silence),
+        }
     }
 
     fn known(&self, slot: Option<Slot>) -> Option<Arc<Master>> {

@@ -6,6 +6,7 @@ use super::{
     KEY, LONG, SECOND, SHORT, WAIT, client_of, expect_extension, kind_of, release, seat, until,
 };
 use redis_lock_client::{ErrorKind, Guard};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,4 +167,38 @@ async fn a_subscription_that_a_proxy_has_forgotten_at_rest_is_replaced_quickly()
         }
     }
     panic!("the subscription has had as much time as one that is in use");
+}
+
+/// Starts a guarded read behind a proxy, once the connection for such commands is open.
+async fn read_after(proxy: &Proxy, fault: impl Fn()) -> Result<String, redis_lock_client::Error> {
+    let guard = seat(proxy.port()).ttl(SHORT * 2).acquire().await?;
+    guard.guard::<()>(&redis::Cmd::set("guest", "alice")).await?;
+    fault();
+    let read = tokio::time::timeout(WAIT, guard.guard(&redis::Cmd::get("guest"))).await;
+    assert!(!guard.is_lost());
+    read.expect("the read ends")
+}
+
+/// New connections work, as if the address led to the next master.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guarded_command_ends_if_its_server_is_frozen() {
+    let server = Server::start();
+    let proxy = Proxy::to(server.port());
+    let read = read_after(&proxy, || proxy.freeze_open()).await;
+    assert_eq!(kind_of(read), Some(ErrorKind::Unavailable));
+}
+
+/// The delay stands for a large value.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guarded_command_may_take_long_while_other_connections_answer() {
+    static IS_NEXT_SLOW: AtomicBool = AtomicBool::new(false);
+    let server = Server::start();
+    let proxy = Proxy::with_delay(|_, _| {
+        if IS_NEXT_SLOW.swap(false, Ordering::Relaxed) {
+            std::thread::sleep(SECOND * 24);
+        }
+    });
+    proxy.lead_to(server.port());
+    let read = read_after(&proxy, || IS_NEXT_SLOW.store(true, Ordering::Relaxed)).await;
+    assert_eq!(read.expect("a reply"), "alice");
 }
