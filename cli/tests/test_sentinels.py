@@ -1,5 +1,7 @@
 """The program follows the sentinel with the largest epoch."""
 
+import pytest
+from doctor_report import report
 from servers import Server, eventually
 from site_under_test import Site, url
 
@@ -33,3 +35,75 @@ def test_run_warns_once_if_it_cannot_find_the_other_sentinels(site: Site) -> Non
     done = site.shell("redis-lock run k -- echo done")
     assert done.stdout == "done\n"
     assert done.stderr.count("cut off") == 1
+
+
+def watch(site: Site, master: Server, *settings: str, knows: tuple[Server, ...] = ()) -> Server:
+    known = [f"sentinel known-sentinel main 127.0.0.1 {it.port} {it.port:040}" for it in knows]
+    return site.add_sentinel(f"sentinel monitor main 127.0.0.1 {master.port} 2", *known, *settings)
+
+
+def dead_sentinels(site: Site) -> tuple[Server, ...]:
+    dead = site.add(sentinel=True), site.add(sentinel=True)
+    for sentinel in dead:
+        sentinel.kill()
+    return dead
+
+
+def test_run_asks_its_own_list_if_the_announced_addresses_fail(site: Site) -> None:
+    new, announced = site.add(), dead_sentinels(site)
+    cut_off = watch(site, site.server, knows=announced)
+    sound = watch(site, new, "sentinel config-epoch main 1", knows=announced)
+    for sentinel in cut_off, sound:
+        sentinel.demand_password("secret")
+    site.url = url(cut_off, sound, scheme="redis+sentinel") + "/main"
+    new.call("LOCK.ACQUIRE", "k", "alice", 600_000)
+    line = "REDIS_SENTINEL_PASSWORD=secret redis-lock run -n k -- true; echo $?"
+    # On a busy machine, a sentinel can miss its 250 ms.
+    eventually("the new master refuses the lock", lambda: site.shell(line).stdout == "75\n")
+
+
+def test_run_leaves_its_own_list_alone_if_the_announced_sentinels_answer(site: Site) -> None:
+    """The last address is outdated, and leads to another group."""
+    foreign = watch(site, site.add(), "sentinel config-epoch main 1")
+    first = watch(site, site.server, knows=(watch(site, site.server),))
+    site.url = url(first, foreign, scheme="redis+sentinel") + "/main"
+    line = f"redis-lock run -n k -- redis-cli -p {site.server.port} EXISTS k"
+    eventually("the right master has the lock", lambda: site.shell(line).stdout == "1\n")
+
+
+def test_run_warns_once_if_it_can_ask_only_one_of_several_sentinels(site: Site) -> None:
+    site.url = url(watch(site, site.server, knows=dead_sentinels(site)), scheme="redis+sentinel") + "/main"
+    site.server.call("LOCK.ACQUIRE", "k", "alice", 3000)
+    assert site.shell("redis-lock run k -- true").stderr.count("only one of 3 sentinels") == 1
+
+
+def failed_promotions(site: Site, *sentinels: Server) -> dict[str, dict[str, str]]:
+    site.url = url(*sentinels, scheme="redis+sentinel") + "/main"
+    eventually("they reach a master", lambda: all(it.call("SENTINEL", "MASTER", "main")["runid"] for it in sentinels))
+    return {it["server"]: it for it in report(site) if (it["check"], it["level"]) == ("promotion", "FAIL")}
+
+
+@pytest.mark.parametrize("position", [0, 2])
+@pytest.mark.parametrize("epoch", [0, 1])
+def test_doctor_names_a_sentinel_of_another_group(site: Site, position: int, epoch: int) -> None:
+    other = site.add()
+    foreign = watch(site, other, f"sentinel config-epoch main {epoch}")
+    sentinels = [watch(site, site.server), watch(site, site.server)]
+    sentinels.insert(position, foreign)
+    name = f"127.0.0.1:{foreign.port}"
+    failed = failed_promotions(site, *sentinels)
+    assert list(failed) == [name]
+    assert f"{name} watches another group" in failed[name]["text"]
+    assert failed[name]["fix"].startswith(f"if 127.0.0.1:{other.port} is not your master, remove {name} ")
+    sentinels.remove(foreign)
+    assert not failed_promotions(site, *sentinels)
+
+
+def test_doctor_tells_a_missed_failover_from_another_group(site: Site) -> None:
+    new = site.add()
+    cut_off = watch(site, site.server, f"sentinel known-replica main 127.0.0.1 {new.port}")
+    new.call("ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-publish")  # The sentinels stay apart.
+    sound = watch(site, new, "sentinel config-epoch main 1")
+    failed = failed_promotions(site, cut_off, sound)
+    assert failed[f"127.0.0.1:{sound.port}"]["fix"] == "wait for the end of the failover"
+    assert not any("another group" in it["text"] for it in failed.values())

@@ -1,4 +1,4 @@
-//! Checks that the sentinels can replace a failed master, and do it soon.
+//! Checks that the sentinels watch one group, can replace a failed master, and do it soon.
 
 use super::facts::Facts;
 use super::finding::{Finding, Row, fail, pass, skip, warn};
@@ -6,17 +6,41 @@ use crate::failure::Result;
 use crate::output::time;
 use crate::server::Server;
 use redis_lock_client::redis::{ConnectionInfo, cmd};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 /// The report of a sentinel about a master, a replica or another sentinel.
 type Entry = HashMap<String, String>;
 
 /// The knowledge of one sentinel.
 struct View {
+    /// The sentinel's host in the address.
+    name: String,
     master: Entry,
     replicas: Vec<Entry>,
     others: Vec<Entry>,
     resolves_names: bool,
+}
+
+impl View {
+    fn members(&self) -> impl Iterator<Item = &Entry> {
+        [&self.master].into_iter().chain(&self.replicas).chain(&self.others)
+    }
+
+    /// A failover changes only the roles. So even a sentinel that has missed one knows some of the
+    /// same servers or sentinels.
+    fn shares_group_with(&self, other: &Self) -> bool {
+        let is_same = |a: &Entry, b: &Entry| {
+            let id = text(a, "runid");
+            address(a) == address(b) || (!id.is_empty() && id == text(b, "runid"))
+        };
+        self.members().any(|own| other.members().any(|theirs| is_same(own, theirs)))
+    }
+
+    /// A sentinel lacks the ID of a master that it has not reached yet.
+    fn names_another_master_than(&self, other: &Self) -> bool {
+        let (own, theirs) = (text(&self.master, "runid"), text(&other.master, "runid"));
+        !own.is_empty() && !theirs.is_empty() && own != theirs
+    }
 }
 
 fn text<'entry>(entry: &'entry Entry, name: &str) -> &'entry str {
@@ -27,6 +51,10 @@ fn number(entry: &Entry, name: &str) -> usize {
     text(entry, name).parse().unwrap_or(0)
 }
 
+fn address(entry: &Entry) -> String {
+    format!("{}:{}", text(entry, "ip"), text(entry, "port"))
+}
+
 /// SENTINEL CKQUORUM would count a disconnected sentinel until `down-after-milliseconds` is over.
 fn is_up(entry: &Entry) -> bool {
     !text(entry, "flags").split(',').any(|flag| flag == "s_down" || flag == "disconnected")
@@ -34,16 +62,20 @@ fn is_up(entry: &Entry) -> bool {
 
 pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Vec<Row> {
     let mut rows = Vec::new();
-    let mut masters = BTreeSet::new();
-    for host in hosts {
-        let findings = match ask(host, name) {
+    let outcomes = Vec::from_iter(hosts.iter().map(|host| ask(host, name)));
+    let views = Vec::from_iter(outcomes.iter().flatten());
+    for (position, (host, outcome)) in hosts.iter().zip(&outcomes).enumerate() {
+        let findings = match outcome {
             Ok(view) => {
-                masters.insert(text(&view.master, "runid").to_owned());
-                masters.remove("");
+                let mut above = outcomes[..position].iter().flatten();
+                let differs = above
+                    .any(|it| view.shares_group_with(it) && view.names_another_master_than(it));
+                let promotion =
+                    other_group(view, &views).unwrap_or_else(|| promotion(view, master, differs));
                 vec![
-                    ("quorum", quorum(&view, name)),
-                    ("promotion", promotion(&view, master, masters.len())),
-                    ("delays", delays(&view, name)),
+                    ("quorum", quorum(view, name)),
+                    ("promotion", promotion),
+                    ("delays", delays(view, name)),
                 ]
             }
             Err(failure) if failure.message.contains("NOPERM") => {
@@ -53,7 +85,7 @@ pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Ve
             // The other sentinels say whether enough are left.
             Err(failure) => {
                 let cure = "start the sentinel, or correct the address or the password";
-                vec![("connection", warn(failure.message, cure))]
+                vec![("connection", warn(&failure.message, cure))]
             }
         };
         for (check, finding) in findings {
@@ -68,6 +100,7 @@ fn ask(host: &ConnectionInfo, name: &str) -> Result<View> {
     let command = |words: &[&str]| cmd("SENTINEL").arg(words).clone();
     let settings: Entry = sentinel.call(&command(&["CONFIG", "GET", "resolve-hostnames"]))?;
     Ok(View {
+        name: host.addr().to_string(),
         master: sentinel.call(&command(&["MASTER", name]))?,
         replicas: sentinel.call(&command(&["REPLICAS", name]))?,
         others: sentinel.call(&command(&["SENTINELS", name]))?,
@@ -94,8 +127,27 @@ fn quorum(view: &View, name: &str) -> Finding {
     }
 }
 
-/// `masters` counts the different masters that the sentinels have named so far.
-fn promotion(view: &View, master: Option<&Facts>, masters: usize) -> Finding {
+/// Reports a sentinel unless its group has more sentinels in the address than any other group. Only
+/// the operator knows which group is the right one.
+fn other_group(view: &View, all: &[&View]) -> Option<Finding> {
+    let size = |of: &View| all.iter().filter(|it| it.shares_group_with(of)).count();
+    let other = all.iter().find(|it| !it.shares_group_with(view) && size(it) >= size(view))?;
+    let (sentinel, own, theirs) = (&view.name, address(&view.master), address(&other.master));
+    let outage = if is_up(&view.master) { "" } else { ", and does not reach it" };
+    let text = format!(
+        "{sentinel} watches another group than {}, so a lock can get two holders: it names \
+         another master, {own}{outage}",
+        other.name
+    );
+    let cure = format!(
+        "if {own} is not your master, remove {sentinel} from this address and from the list of \
+         each client; else remove the sentinels that name {theirs}"
+    );
+    Some(fail(text, cure))
+}
+
+/// `differs` says that an earlier sentinel of the same group has named another master.
+fn promotion(view: &View, master: Option<&Facts>, differs: bool) -> Finding {
     let is_fit = |it: &&Entry| is_up(it) && number(it, "slave-priority") > 0;
     let fit = view.replicas.iter().filter(is_fit).count();
     let known = view.replicas.len().max(master.map_or(0, |it| it.replicas.len()));
@@ -111,7 +163,7 @@ fn promotion(view: &View, master: Option<&Facts>, masters: usize) -> Finding {
     };
     if !is_up(&view.master) {
         fail("does not reach the master", "start the master, or correct sentinel auth-pass")
-    } else if masters > 1 {
+    } else if differs {
         fail("names another master than a sentinel above", "wait for the end of the failover")
     } else if known == 0 {
         warn("knows no replica that could replace the master", "add two replicas")
