@@ -5,6 +5,7 @@ which connections cross a cut. Clients come from another address, and reach all 
 
     open PORT TARGET_PORT ZONE      opens the gate of a server
     close PORT                      refuses all connections, as a dead server does
+    hide PORT                       silences the connections of clients, as NAT does with an announced address
     cut ZONE                        silences all connections between this zone and the others
     heal                            ends the cut, and closes the silent connections
 """
@@ -24,12 +25,15 @@ class Gate(Proxy):
 
     def __init__(self, port: int, target: int, zone: str) -> None:
         self.zone = zone
+        self.is_hidden = False
         super().__init__(target, port=port)
 
     def crosses_cut(self, link: Link) -> bool:
         with suppress(OSError):
             source = link.client.getpeername()[0]
-            return source != CLIENTS and source != self.zone and Gate.isolated in (source, self.zone)
+            if source == CLIENTS:
+                return self.is_hidden
+            return source != self.zone and Gate.isolated in (source, self.zone)
         return False
 
     def _read(self, link: Link, source: socket.socket) -> Iterator[bytes]:
@@ -45,6 +49,8 @@ for line in sys.stdin:
             gates[port] = Gate(int(port), int(target), zone)
         case "close", port:
             gates[port].kill()
+        case "hide", port:
+            gates[port].is_hidden = True
         case "cut", zone:
             Gate.isolated = zone
         case ["heal"]:

@@ -51,6 +51,7 @@ first `error` goes to stderr.
     callers=, turns=            Each of the callers requests a lock this many times.
     key=                        The key. `#` stands for the caller's number.
     log=LIST                    Each holder sends a guarded `RPUSH LIST TOKEN`.
+    reads=1                     Each holder sends a guarded `EXISTS data` again and again, until one fails.
     cancel=MS                   Each request is cancelled in the language's usual way, after a random time of up to MS.
     nested=1                    The callers are nested in the work of `go`.
 

@@ -319,6 +319,9 @@ class Cluster(Single):
 
     def replace_master(self, replica: Server) -> None:
         self.server.kill()
+        self.take_over(replica)
+
+    def take_over(self, replica: Server) -> None:
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
         self.server = self.masters[1] = replica
         self.wait_until_known(replica.port)

@@ -16,6 +16,7 @@ KEYS = [f"{{k}}kept{number}" for number in range(HELD)]
 TTL_MS = 45_000
 # The reply of a silent sentinel counts for this long.
 STANDS_S = 10
+RISK = "can follow a sentinel that is cut off"
 
 
 def keeper(scene: Scene, ttl: int = TTL_MS) -> Process:
@@ -50,6 +51,14 @@ def expect_survival(scene: Scene, worker: Process, tokens_before: list[int]) -> 
     expect_new_lock(scene, worker)
 
 
+def survive_a_cut(scene: Scene, worker: Process) -> None:
+    assert isinstance(scene.setup, Zones)
+    before = tokens(scene)
+    scene.setup.cut_off()
+    scene.setup.promote_outside()
+    expect_survival(scene, worker, before)
+
+
 def expect_no_loss(scene: Scene, worker: Process) -> None:
     worker.send("drop")
     assert worker.read("dropped lost=") == "0", "the worker has lost a lock"
@@ -67,14 +76,12 @@ def lock_commands(server: Server) -> list[str]:
 
 @pytest.mark.setups("zones", "cluster-zones")
 def test_cut_zone_whose_master_lives(scene: Scene) -> None:
-    assert isinstance(scene.setup, Zones)
     worker = keeper(scene)
-    before = tokens(scene)
-    old = scene.setup.cut_off()
-    scene.setup.promote_outside()
-    expect_survival(scene, worker, before)
+    old = scene.server
+    survive_a_cut(scene, worker)
     expect_no_loss(scene, worker)
     assert old.call("ROLE")[0] == "master", "the zone is not cut off"
+    assert not scene.logged(RISK)
 
 
 @pytest.mark.setups("zones", "cluster-zones")
@@ -94,14 +101,48 @@ def test_cut_zone_whose_master_dies(scene: Scene) -> None:
 def test_cut_zone_heals(scene: Scene) -> None:
     assert isinstance(scene.setup, Zones)
     worker = keeper(scene)
-    before = tokens(scene)
-    scene.setup.cut_off()
-    scene.setup.promote_outside()
-    expect_survival(scene, worker, before)
+    survive_a_cut(scene, worker)
     scene.setup.heal()
     scene.provoke_extension("{k}kept0")
     expect_new_lock(scene, worker)
     expect_no_loss(scene, worker)
+
+
+@pytest.mark.setups("zones")
+@pytest.mark.load
+def test_one_listed_sentinel(scene: Scene) -> None:
+    """It is in the zone that is cut off. A package must find the others, or must have warned."""
+    scene.setup.ports = scene.setup.ports[:1]
+    worker = keeper(scene)
+    if not scene.logged(RISK):
+        survive_a_cut(scene, worker)
+        expect_no_loss(scene, worker)
+
+
+@pytest.mark.setups("zones")
+@pytest.mark.load
+def test_two_listed_sentinels(scene: Scene) -> None:
+    """The list leaves out the sentinel that leads the failover, and has the one that is cut off."""
+    del scene.setup.ports[1]
+    worker = keeper(scene)
+    survive_a_cut(scene, worker)
+    expect_no_loss(scene, worker)
+    assert not scene.logged(RISK)
+
+
+@pytest.mark.setups("zones")
+@pytest.mark.load
+def test_sentinels_behind_nat(scene: Scene) -> None:
+    """The worker reaches the sentinels at the addresses in its list, but not at those that they announce."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    for port in setup.ports:
+        setup.tell_gates("hide", port)
+    setup.ports = [sentinel.port for sentinel in setup.sentinels]
+    worker = keeper(scene)
+    survive_a_cut(scene, worker)
+    expect_no_loss(scene, worker)
+    assert not scene.logged(RISK)
 
 
 @pytest.mark.setups("zones", "cluster-zones")

@@ -30,12 +30,15 @@ function outcome(call: Promise<unknown>): Promise<string> {
   return call.then(() => 'ok', (error: Error) => `${kindOf(error) ?? 'error'} ${error.message}`);
 }
 
-async function crowd(locks: Locks, { callers, turns = '1', key = '', log, cancel }: Fields): Promise<void> {
+async function crowd(locks: Locks, { callers, turns = '1', key = '', log, reads, cancel }: Fields): Promise<void> {
   const counts = { ok: 0, taken: 0, lost: 0, cancelled: 0, error: 0 };
   async function turn(name: string): Promise<void> {
     const signal = cancel ? AbortSignal.timeout(Math.round(Math.random() * Number(cancel))) : undefined;
     try {
-      await locks.using(name, { signal }, (_, token) => log && locks.guard(name, token, 'RPUSH', log, token));
+      await locks.using(name, { signal }, async (_, token) => {
+        while (reads) await locks.guard(name, token, 'EXISTS', 'data');
+        if (log) await locks.guard(name, token, 'RPUSH', log, token);
+      });
       counts.ok++;
     } catch (error) {
       const kind = error === signal?.reason ? 'cancelled' : kindOf(error as Error);

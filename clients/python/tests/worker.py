@@ -125,18 +125,24 @@ async def work_async(locks: AsyncLocks) -> None:
                 raise
 
 
+def turn(locks: Locks, given: dict[str, str], key: str, limit: float | None) -> None:
+    with locks.lock(key, wait=limit) as hold:  # Nothing else cancels the wait of a thread.
+        while "reads" in given:
+            hold.guard("EXISTS", "data")
+        if "log" in given:
+            hold.guard("RPUSH", given["log"], hold.token)
+
+
+async def turn_async(locks: AsyncLocks, given: dict[str, str], key: str) -> None:
+    async with locks.lock(key) as hold:
+        while "reads" in given:
+            await hold.guard("EXISTS", "data")
+        if "log" in given:
+            await hold.guard("RPUSH", given["log"], hold.token)
+
+
 async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
     counts = dict.fromkeys(["ok", "taken", "lost", "cancelled", "error"], 0)
-
-    def turn(locks: Locks, key: str, limit: float | None) -> None:
-        with locks.lock(key, wait=limit) as hold:  # Nothing else cancels the wait of a thread.
-            if "log" in given:
-                hold.guard("RPUSH", given["log"], hold.token)
-
-    async def turn_async(locks: AsyncLocks, key: str) -> None:
-        async with locks.lock(key) as hold:
-            if "log" in given:
-                await hold.guard("RPUSH", given["log"], hold.token)
 
     async def caller(key: str) -> None:
         for _ in range(int(given["turns"])):
@@ -144,9 +150,9 @@ async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
             context = work_contexts[0].copy() if "nested" in given else contextvars.Context()
             try:
                 if isinstance(locks, Locks):
-                    await asyncio.wrap_future(threads.submit(context.run, turn, locks, key, limit))
+                    await asyncio.wrap_future(threads.submit(context.run, turn, locks, given, key, limit))
                 else:
-                    await asyncio.wait_for(context.run(asyncio.create_task, turn_async(locks, key)), limit)
+                    await asyncio.wait_for(context.run(asyncio.create_task, turn_async(locks, given, key)), limit)
                 counts["ok"] += 1
             except Exception as error:
                 cancelled = limit is not None and isinstance(error, asyncio.TimeoutError | LockTaken)
@@ -238,7 +244,8 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
     with open(0, "rb", closefd=False) as stream:
         for line in (text.decode().split() for text in stream):
             if line[0] == "crowd":
-                run(crowd(locks, dict(pair.split("=") for pair in line[1:])))
+                job = crowd(locks, dict(pair.split("=") for pair in line[1:]))
+                threading.Thread(target=run, args=[job], daemon=True).start()
             elif line[0] == "call" and loop:
                 asyncio.run_coroutine_threadsafe(call_async(locks, line[1:]), loop)
             elif line[0] == "call":

@@ -192,9 +192,14 @@ async fn work(hold: Hold, mut lines: UnboundedReceiver<String>) -> Result<(), Er
 }
 
 async fn caller(lock: Lock, line: String) -> Vec<String> {
-    let work = async |hold: Hold| match value(&line, "log") {
-        Some(list) => hold.guard(&redis::Cmd::rpush(list, hold.token())).await,
-        None => Ok(()),
+    let work = async |hold: Hold| {
+        while value(&line, "reads").is_some() {
+            hold.guard::<()>(&redis::Cmd::exists("data")).await?;
+        }
+        match value(&line, "log") {
+            Some(list) => hold.guard(&redis::Cmd::rpush(list, hold.token())).await,
+            None => Ok(()),
+        }
     };
     let mut outcomes = Vec::new();
     for _ in 0..number(&line, "turns").unwrap_or(1) {
@@ -234,7 +239,9 @@ fn client(arguments: &str) -> Result<Client, Failure> {
             let login = redis_lock_client::parse_url(&urls[0])?.redis_settings().clone();
             let nodes = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
             let master = SentinelServerType::Master;
-            Client::sentinel(SentinelClient::build(sentinels, "main", Some(nodes), master)?)
+            let name = "main".to_owned();
+            let client = SentinelClient::build(sentinels.clone(), name, Some(nodes), master)?;
+            Client::sentinel_at(client, sentinels)?
         }
         (Some("cluster"), _) => Client::cluster(urls)?,
         (_, Some(authority)) => open_with_tls(&urls[0], authority)?,
