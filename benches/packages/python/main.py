@@ -18,10 +18,13 @@ import turns
 
 import redislock
 
+WAIT = 5
+
 
 @dataclass
 class Task:
     is_async: bool
+    has_wait: bool
     side: str
     port: int
     key: str
@@ -35,9 +38,9 @@ class Task:
     def lock_of(self, client: Any) -> own_keys.LockOf:
         if self.side == "ours":
             locks = redislock.AsyncLocks(client) if self.is_async else redislock.Locks(client)
-            return locks.lock
+            return partial(locks.lock, wait=WAIT) if self.has_wait else locks.lock
         if self.side == "peer":
-            return partial(client.lock, timeout=30)
+            return partial(client.lock, timeout=30, blocking_timeout=WAIT if self.has_wait else None)
         sys.exit(f"There is no lock '{self.side}'.")
 
     def new_keys(self) -> Iterator[str]:
@@ -80,7 +83,8 @@ def main(name: str, side: str, port: str, key: str, callers: str, work: str, wor
     workloads = {"turns": serve_turns, "crowd": serve_crowd, "held": serve_held}
     if workload not in workloads:
         sys.exit(f"There is no workload '{workload}'.")
-    workloads[workload](Task(name == "asyncio", side, int(port), key, int(callers), float(work)))
+    task = Task(name == "asyncio", name == "python-wait", side, int(port), key, int(callers), float(work))
+    workloads[workload](task)
 
 
 main(*sys.argv[1:])

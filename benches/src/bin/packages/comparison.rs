@@ -23,6 +23,12 @@ impl<Round> Comparison<Round> {
         median(rounds.map(|(ours, other)| figure(ours) / figure(other)))
     }
 
+    /// Returns our figure minus that of another team.
+    pub fn gap(&self, team: usize, figure: Figure<Round>) -> f64 {
+        let rounds = self.0[OURS].iter().zip(&self.0[team]);
+        median(rounds.map(|(ours, other)| figure(ours) - figure(other)))
+    }
+
     /// Returns a cell with our figure and the peer's.
     pub fn both(&self, digits: usize, figure: Figure<Round>) -> String {
         format!("{:.digits$} / {:.digits$}", self.median(OURS, figure), self.median(PEER, figure))

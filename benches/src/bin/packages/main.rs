@@ -25,15 +25,15 @@ struct Arguments {
     #[arg(long, default_value = "target/release/libredis_lock.so")]
     module: String,
     /// The tables to print
-    #[arg(long, value_delimiter = ',', default_value = "turns,crowd,confirmed,held")]
+    #[arg(long, value_delimiter = ',', default_value = "turns,free,crowd,confirmed,held")]
     tables: Vec<Topic>,
     /// Measure only the languages whose name contains this text, such as go
     #[arg(long, default_value = "")]
     only: String,
-    /// turns, crowd: the number of rounds. The results are medians.
+    /// turns, free, crowd: the number of rounds. The results are medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// turns: the length of each measurement in a round, in milliseconds
+    /// turns, free: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 800, value_parser = clap::value_parser!(u64).range(1..))]
     milliseconds: u64,
     /// crowd: the length of each measurement in a round, in milliseconds
@@ -56,10 +56,12 @@ struct Arguments {
     server: String,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Topic {
-    /// One busy lock and one free lock, beside the peers
+    /// One busy lock, beside the peers
     Turns,
+    /// One free lock, beside the peers
+    Free,
     /// 200 callers whose locks have different keys, beside the peers
     Crowd,
     /// Such callers with confirmed grants
@@ -79,8 +81,11 @@ fn main() -> Result<()> {
         if number > 0 {
             println!();
         }
+        let packages =
+            Vec::from_iter(packages.iter().copied().filter(|it| it.tables.contains(topic)));
         match topic {
             Topic::Turns => turns::print(&arguments, &packages)?,
+            Topic::Free => turns::print_free(&arguments, &packages)?,
             Topic::Crowd => crowd::print(&arguments, &packages)?,
             Topic::Confirmed => confirmed::print(&arguments, &packages)?,
             Topic::Held => held::print(&arguments, &packages)?,

@@ -6,6 +6,7 @@ use crate::link::Link;
 use crate::package::Package;
 use crate::team::{Load, Round, Team};
 use redis_lock_bench::{Connect, Connection, Result, config};
+use redis_lock_testkit::Server;
 use std::time::Duration;
 
 const WORK: Duration = Duration::from_millis(1);
@@ -22,15 +23,38 @@ struct Bench {
 }
 
 impl Bench {
-    /// Returns the package's row in each of the two tables.
+    fn new(arguments: &Arguments, server: &Server) -> Result<Self> {
+        Ok(Self {
+            rounds: arguments.rounds,
+            time: Duration::from_millis(arguments.milliseconds),
+            port: server.port(),
+            server: server.connect()?,
+            link: Link::to(server.port())?,
+        })
+    }
+
+    /// Returns the package's row in the table of the free lock.
+    fn measure_free(&mut self, package: &Package) -> Result<String> {
+        let sides = [(package.worker, "ours"), (package.worker, "peer")];
+        let alone = Load { port: self.port, processes: 1, callers_each: 1, work: Duration::ZERO };
+        let warm_up = self.time.mul_f64(package.warm_up);
+        let free = self.compare("free", &mut start(&sides, alone, warm_up)?)?;
+        let time_us: Figure<Round> = |round| 1e6 / round.turns_per_second;
+        let cells = [
+            format!("{:.2}", free.ratio(PEER, time_us)),
+            format!("{:+.0}", free.gap(PEER, time_us)),
+            format!("{:.2}", free.ratio(PEER, |round| round.cpu_seconds_per_turn)),
+        ];
+        Ok(format!("| {} | {} | {} |", package.name, package.peer, cells.join(" | ")))
+    }
+
+    /// Returns the package's row in each of the two tables of the busy lock.
     fn measure(&mut self, package: &Package) -> Result<[String; 2]> {
         let sides = [(package.worker, "ours"), (package.worker, "peer"), ("rust", "block")];
-        let alone = Load { port: self.port, processes: 1, callers_each: 1, work: Duration::ZERO };
-        let crowd = Load { callers_each: 16, work: WORK, ..alone };
+        let crowd = Load { port: self.port, processes: 1, callers_each: 16, work: WORK };
         let spread = Load { port: self.link.port, processes: 4, callers_each: 4, work: WORK };
         let warm_up = self.time.mul_f64(package.warm_up);
 
-        let free = self.compare("free", &mut start(&sides[..BLOCK], alone, warm_up)?)?;
         let loopback = self.compare("loopback", &mut start(&sides[..BLOCK], crowd, warm_up)?)?;
         self.link.set_delay(Duration::ZERO);
         let mut teams = start(&sides[..BLOCK], spread, warm_up)?;
@@ -48,8 +72,6 @@ impl Bench {
             format!("{:.2}", far.ratio(BLOCK, turns)),
             far.both(0, |round| round.longest_wait_ms),
             far.both(1, |round| round.commands_per_turn),
-            format!("{:.2}", free.ratio(PEER, |round| 1.0 / round.turns_per_second)),
-            format!("{:.2}", free.ratio(PEER, |round| round.cpu_seconds_per_turn)),
         ];
         let Package { name, peer, .. } = package;
         Ok([
@@ -93,13 +115,7 @@ fn start(sides: &[(&str, &str)], load: Load, warm_up: Duration) -> Result<Vec<Te
 
 pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
     let server = config(&arguments.server, &arguments.module)?.start();
-    let mut bench = Bench {
-        rounds: arguments.rounds,
-        time: Duration::from_millis(arguments.milliseconds),
-        port: server.port(),
-        server: server.connect()?,
-        link: Link::to(server.port())?,
-    };
+    let mut bench = Bench::new(arguments, &server)?;
     println!(
         "| package | peer | turns: loopback | 0.5 ms | 2 ms | idle ms: loopback | 0.5 ms | 2 ms |"
     );
@@ -111,9 +127,19 @@ pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
         second_table.push(second);
     }
     println!(
-        "\n| package | at 2 ms: turns / those of `BLOCK` | longest wait, ms | commands for a turn \
-         | free lock: time | CPU time |"
+        "\n| package | at 2 ms: turns / those of `BLOCK` | longest wait, ms | commands for a turn |"
     );
-    println!("|---|---:|---:|---:|---:|---:|\n{}", second_table.join("\n"));
+    println!("|---|---:|---:|---:|\n{}", second_table.join("\n"));
+    Ok(())
+}
+
+pub fn print_free(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
+    let server = config(&arguments.server, &arguments.module)?.start();
+    let mut bench = Bench::new(arguments, &server)?;
+    println!("| package | peer | ratio of time | gap, µs | ratio of client CPU time |");
+    println!("|---|---|---:|---:|---:|");
+    for package in packages {
+        println!("{}", bench.measure_free(package)?);
+    }
     Ok(())
 }
