@@ -2,9 +2,11 @@
 
 import asyncio
 import random
+import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pytest
@@ -16,6 +18,7 @@ from setups import HOST, Single
 import redislock
 from redislock._net import _loop_turns, _pace
 from redislock._net._call import Call
+from redislock._system import _background
 
 CALLERS = 200
 ROUND_TRIP_S = _pace.BATCH_TIME  # The calls queue up, even on a busy machine.
@@ -308,3 +311,20 @@ def test_a_loop_ends_cleanly_while_a_batch_has_no_reply(setup: Single, run: Run)
         print("tasks", len(asyncio.all_tasks(main.loop)))
     """)
     assert program.read("tasks") == "0"
+
+
+def test_urgent_jobs_get_seven_of_eight_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Releases are urgent, and requests are not."""
+    monkeypatch.setattr(_background, "MAX_THREADS", 1)
+    pool, are_queued = _background.ThreadPool(), threading.Event()
+    order: list[bool] = []
+
+    def hold_up() -> None:
+        are_queued.wait(PATIENCE_S)
+
+    pool.submit(hold_up)
+    for urgent in [False] * 50 + [True] * 50:
+        pool.submit(partial(order.append, urgent), urgent=urgent)
+    are_queued.set()
+    eventually("all jobs have run", lambda: len(order) == 100)
+    assert order[:40].count(False) == 5

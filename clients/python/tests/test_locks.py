@@ -147,6 +147,16 @@ def test_bad_input(server: Server, keys: Any, options: Any, text: str) -> None:
         Locks(server.client).acquire(*keys, **options)
 
 
+def test_good_options_hide_no_bad_ones_that_compare_equal(server: Server) -> None:
+    """The checked options are cached."""
+    locks = Locks(server.client)
+    locks.acquire("k", limit=1, ttl=LONG).release()
+    bad: Any
+    for bad in True, 1.0, [1]:
+        with pytest.raises(ValueError, match="limit must be an integer"):
+            locks.acquire("k", limit=bad, ttl=LONG)
+
+
 def test_released_lock_keeps_no_memory(server: Server) -> None:
     with (locks := Locks(server.client)).lock("k", ttl=LONG) as hold:
         request = weakref.ref(hold._request)
