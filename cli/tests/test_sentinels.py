@@ -62,13 +62,13 @@ def test_run_asks_its_own_list_if_the_announced_addresses_fail(site: Site) -> No
     eventually("the new master refuses the lock", lambda: site.shell(line).stdout == "75\n")
 
 
-def test_run_leaves_its_own_list_alone_if_the_announced_sentinels_answer(site: Site) -> None:
-    """The last address is outdated, and leads to another group."""
-    foreign = watch(site, site.add(), "sentinel config-epoch main 1")
-    first = watch(site, site.server, knows=(watch(site, site.server),))
+@pytest.mark.parametrize("is_behind_nat", [False, True])
+def test_run_ignores_a_later_address_that_leads_to_another_group(site: Site, is_behind_nat: bool) -> None:
+    foreign = watch(site, site.add(), "sentinel config-epoch main 1", knows=dead_sentinels(site))
+    first = watch(site, site.server, knows=dead_sentinels(site) if is_behind_nat else (watch(site, site.server),))
     site.url = url(first, foreign, scheme="redis+sentinel") + "/main"
     line = f"redis-lock run -n k -- redis-cli -p {site.server.port} EXISTS k"
-    eventually("the right master has the lock", lambda: site.shell(line).stdout == "1\n")
+    assert site.shell(line).stdout == "1\n"
 
 
 def test_run_warns_once_if_it_can_ask_only_one_of_several_sentinels(site: Site) -> None:
@@ -105,5 +105,5 @@ def test_doctor_tells_a_missed_failover_from_another_group(site: Site) -> None:
     new.call("ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-publish")  # The sentinels stay apart.
     sound = watch(site, new, "sentinel config-epoch main 1")
     failed = failed_promotions(site, cut_off, sound)
-    assert failed[f"127.0.0.1:{sound.port}"]["fix"] == "wait for the end of the failover"
+    assert failed[f"127.0.0.1:{sound.port}"]["fix"].startswith("wait for the end of the failover")
     assert not any("another group" in it["text"] for it in failed.values())

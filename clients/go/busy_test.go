@@ -130,6 +130,17 @@ func TestTheLimitForASilentConnectionLeavesOutTheWaitForThePool(t *testing.T) {
 	}
 }
 
+func TestTheLimitForASilentConnectionLeavesANewOneMoreTime(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	options := &redis.Options{Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute}
+	options.OnConnect = func(ctx context.Context, conn *redis.Conn) error {
+		return conn.Do(ctx, "WAIT", 1, 6000).Err()
+	}
+	logger, _ := logFile(t)
+	lock(t, t.Context(), closing(t, redislock.New(closing(t, redis.NewClient(options)), longLease, logger)).Mutex("key"))
+}
+
 // distant returns a client whose command takes longer.
 func distant(t *testing.T, options *redis.Options, command string, delay time.Duration) *redis.Client {
 	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {

@@ -164,7 +164,9 @@ fn promotion(view: &View, master: Option<&Facts>, differs: bool) -> Finding {
     if !is_up(&view.master) {
         fail("does not reach the master", "start the master, or correct sentinel auth-pass")
     } else if differs {
-        fail("names another master than a sentinel above", "wait for the end of the failover")
+        let cure = "wait for the end of the failover; if this lasts, look for a sentinel that is \
+                    cut off, or that watches another group";
+        fail("names another master than a sentinel above", cure)
     } else if known == 0 {
         warn("knows no replica that could replace the master", "add two replicas")
     } else if fit == 0 {
