@@ -105,10 +105,10 @@ suite('connections', {
     await write();
   },
 
-  async 'the name of a sentinel that hangs in the resolver is rarely tried again'(scene) {
+  async 'the name of a sentinel is tried again when the resolver has returned, and rarely before'(scene) {
     const server = await scene.server();
     const { port } = await scene.bareServer(`sentinel monitor main ${host} ${server.port} 1`);
-    const nodes = JSON.stringify([{ host, port }, { host: 'gone.test', port }]);
+    const nodes = JSON.stringify([host, 'hangs.test', 'fails.test'].map((host) => ({ host, port })));
     const clients = {
       'ioredis': `new (await import('ioredis')).Redis({ name: 'main', sentinels: ${nodes} })`,
       'node-redis': `await (await import('redis')).createSentinel({ name: 'main', sentinelRootNodes: ${nodes} }).connect()`,
@@ -118,10 +118,15 @@ suite('connections', {
       import { setTimeout as sleep } from 'node:timers/promises';
       import { Locks } from 'redis-lock-client';
       const client = ${clients[scene.library]};
-      let lookups = 0;
-      dns.lookup = () => lookups++;
-      await new Locks(client).using('k', () => sleep(11_000));
-      console.log('lookups:', String(lookups));`);
+      const lookups = { 'hangs.test': 0, 'fails.test': 0 };
+      dns.lookup = (name, options, done) => {
+        lookups[name]++;
+        if (name === 'fails.test') setTimeout(done, 3300, Object.assign(new Error(), { syscall: 'getaddrinfo' }));
+      };
+      await new Locks(client).using('k', async () => {
+        while (lookups['fails.test'] < 4) await sleep(100);
+      });
+      console.log('hanging lookups:', String(lookups['hangs.test']));`);
     await program.prints(/lookups: \d/);
     assert.match(program.output, /lookups: [12]\n/);
   },

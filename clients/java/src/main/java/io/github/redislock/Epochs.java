@@ -31,7 +31,7 @@ final class Epochs {
         long epoch;
         /** How many other sentinels it knows. */
         long others;
-        /** Whether a question has ended, with or without a reply. */
+        /** Whether a question has ended that began after some reply. A slow start of the JVM can fail earlier ones. */
         boolean wasTried;
 
         double repliedAt = -Loop.NEVER;
@@ -80,15 +80,16 @@ final class Epochs {
         view.isAsked = true;
         view.due = Loop.NEVER;
         view.expiry = Math.min(view.expiry, Loop.now() + STANDS_TIME_MS);
+        boolean isWarm = views.stream().anyMatch(other -> !other.master.isEmpty());
         view.sentinel.send(List.of("SENTINEL", "MASTER", name), fields -> {
-            if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, fields, fields);
-            else view.sentinel.askForMaster(name, address -> onEnd(view, fields, address));
+            if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, isWarm, fields, fields);
+            else view.sentinel.askForMaster(name, address -> onEnd(view, isWarm, fields, address));
         });
     }
 
-    private void onEnd(View view, Reply fields, Reply address) {
+    private void onEnd(View view, boolean wasWarm, Reply fields, Reply address) {
         view.isAsked = false;
-        view.wasTried = true;
+        view.wasTried |= wasWarm;
         view.isSlow = Loop.now() > view.due;
         if (address.value() instanceof String master) {
             view.master = master;
