@@ -188,6 +188,17 @@ async fn a_guarded_command_ends_if_its_server_is_frozen() {
     assert_eq!(kind_of(read), Some(ErrorKind::Unavailable));
 }
 
+/// No further connection opens, so the command takes the only one.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_guarded_command_ends_if_its_server_is_frozen() {
+    let server = Server::start();
+    let guard = seat(server.port()).acquire().await.expect("a free lock");
+    server.signal("STOP");
+    let read = tokio::time::timeout(WAIT, guard.guard::<()>(&redis::Cmd::get("guest"))).await;
+    server.signal("CONT");
+    assert_eq!(kind_of(read.expect("the read ends")), Some(ErrorKind::Unavailable));
+}
+
 /// The delay stands for a large value.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guarded_command_may_take_long_while_other_connections_answer() {
