@@ -133,12 +133,18 @@ func TestTheLimitForASilentConnectionLeavesOutTheWaitForThePool(t *testing.T) {
 func TestTheLimitForASilentConnectionLeavesANewOneMoreTime(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
-	options := &redis.Options{Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute}
-	options.OnConnect = func(ctx context.Context, conn *redis.Conn) error {
-		return conn.Do(ctx, "WAIT", 1, 6000).Err()
+	for _, idle := range []int{0, 2} {
+		t.Run(fmt.Sprint("MinIdleConns ", idle), func(t *testing.T) {
+			t.Parallel()
+			client := closing(t, redis.NewClient(&redis.Options{
+				Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, MinIdleConns: idle,
+				OnConnect: func(ctx context.Context, conn *redis.Conn) error { return conn.Do(ctx, "WAIT", 1, 6000).Err() },
+			}))
+			eventually(t, "the idle connections open", func() bool { return int(client.PoolStats().IdleConns) == idle })
+			logger, _ := logFile(t)
+			lock(t, t.Context(), closing(t, redislock.New(client, longLease, logger)).Mutex(t.Name()))
+		})
 	}
-	logger, _ := logFile(t)
-	lock(t, t.Context(), closing(t, redislock.New(closing(t, redis.NewClient(options)), longLease, logger)).Mutex("key"))
 }
 
 // distant returns a client whose command takes longer.
