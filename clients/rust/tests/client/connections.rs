@@ -6,8 +6,9 @@ use super::{
     KEY, LONG, SECOND, SHORT, WAIT, client_of, expect_extension, kind_of, release, seat, until,
 };
 use redis_lock_client::{ErrorKind, Guard};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_outlives_closed_connections() {
@@ -212,4 +213,22 @@ async fn a_guarded_command_may_take_long_while_other_connections_answer() {
     proxy.lead_to(server.port());
     let read = read_after(&proxy, || IS_NEXT_SLOW.store(true, Ordering::Relaxed)).await;
     assert_eq!(read.expect("a reply"), "alice");
+}
+
+/// Connections open slowly, so the command takes the only one after 250 ms. Its delay stands for a
+/// large value.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_guarded_command_may_take_long_while_later_connections_answer() {
+    static SLOW_FROM: OnceLock<Instant> = OnceLock::new();
+    static WAS_DELAYED: AtomicBool = AtomicBool::new(false);
+    let server = Server::start();
+    let proxy = Proxy::with_delay(|_, _| {
+        let Some(start) = SLOW_FROM.get() else { return };
+        let is_command = start.elapsed() > SECOND / 5 && !WAS_DELAYED.swap(true, Ordering::Relaxed);
+        std::thread::sleep(if is_command { SECOND * 24 } else { SECOND / 2 });
+    });
+    proxy.lead_to(server.port());
+    let guard = seat(proxy.port()).acquire().await.expect("a free lock");
+    SLOW_FROM.get_or_init(now);
+    guard.guard::<()>(&redis::Cmd::set("guest", "alice")).await.expect("a reply");
 }
