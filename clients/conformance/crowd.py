@@ -3,6 +3,7 @@
 import time
 from dataclasses import dataclass, field
 from itertools import pairwise
+from typing import Any
 
 from processes import Process
 from scene import pairs
@@ -23,7 +24,7 @@ class Call:
     worker: Process = field(repr=False)
     name: str
     key: str
-    options: dict[str, int]
+    options: dict[str, Any]
     times: dict[str, float] = field(default_factory=dict)  # of the lines that it has printed
     token: int = 0
     outcome: str = ""
@@ -47,7 +48,7 @@ class Crowd:
         # when each worker was sampled, and for how long its threads had waited for a core until then
         self.core_waits: dict[Process, list[tuple[float, dict[str, float]]]] = {worker: [] for worker in workers}
 
-    def call(self, worker: Process, key: str, work: int = 0, **options: int) -> Call:
+    def call(self, worker: Process, key: str, work: int = 0, **options: Any) -> Call:
         number = len(self.calls)
         call = Call(worker, f"call{number}", key, {"work": work, **options})
         self.calls.append(call)

@@ -32,6 +32,10 @@ A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options c
                                 read `close`
     acquire LOCK              locks by hand, outside the work                       `acquired OUTCOME`
     release                   releases the latest lock of `acquire`                 `released OUTCOME`
+    send guard WORD...        runs a guarded command under the latest lock of       `sent OUTCOME`
+                                `acquire`, and reads on at once
+    send commit WORD...       the same with a commit                                `sent OUTCOME`
+      then WORD...
     crowd NAME=VALUE...       runs a crowd, before `go` or beside the work          `crowd ok=N taken=N lost=N
                                                                                       cancelled=N error=N`
     call id=N work=MS LOCK    starts one caller, and reads on at once               the lines of a call
@@ -41,8 +45,9 @@ A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options c
     close                     closes the package's object, and stays until its      `closed`, before or after `result`
                                 input ends
 
-`OUTCOME` is `ok` or a failure: `lost`, `taken`, `quarantine`, `deadlock`, `nested` or `error`. A failure's message
-follows on the same line. A release that continues in the background counts as `ok`.
+`OUTCOME` is `ok` or a failure: `lost`, `taken`, `quarantine`, `deadlock`, `nested`, `unconfirmed`, `halted N` with the
+number of the command, or `error`. A failure's message follows on the same line. A release that continues in the
+background counts as `ok`.
 
 A crowd is a group of concurrent callers of one `Locks` or `Client`. They use the default options. The text of their
 first `error` goes to stderr.
@@ -58,11 +63,21 @@ first `error` goes to stderr.
 A call uses the package's usual form, in which it releases the lock after the work. The work sleeps for `work=`, and
 ends early if the lock is lost. With `cancel=MS`, the call is cancelled after exactly that time. Work that has begun may
 ignore this. With `busy_before=MS`, the caller first blocks its event loop for that time. With `busy=MS`, the work does.
-A worker without an event loop ignores both. A call prints the following lines. TIME is the system's clock, in whole
-milliseconds since 1970.
+A worker without an event loop ignores both. One of these options gives the work a job before its sleep. An error of the
+job ends the work, and leaves it as an exception would.
+
+    guard=WORD,WORD...          Runs this guarded command, and prints `ran`.
+    commit=WORD,WORD...         Commits this command, and prints `ran`. With `times=N`, it commits N times.
+    until=KEY                   Sends a guarded `EXISTS KEY` twice a second, until the key exists.
+    claim=USER                  Prints `won` if a guarded `HEXISTS {k}winners USER` finds the user. Otherwise, it reads
+                                  `{k}stock` with a guard. If that is above 0, it commits `DECR {k}stock` and
+                                  `HINCRBY {k}winners USER 1`, and prints `won`.
+
+A call prints the following lines. TIME is the system's clock, in whole milliseconds since 1970.
 
     call N TIME asks            just before it calls the package
     call N TIME held TOKEN      as the first step of the work
+    call N TIME ran, or won     when its job says so
     call N TIME done            as the last step of the work, however the work ends
     call N TIME result OUTCOME  when the package has returned; the outcome can also be `cancelled`
 """

@@ -55,6 +55,28 @@ def delayed(chunks: Iterator[bytes], delay_s: float) -> Iterator[bytes]:
         yield chunk
 
 
+class Refusals:
+    """A rewrite that counts the commands with these names, and can make the server refuse them."""
+
+    def __init__(self, *names: bytes) -> None:
+        self.names = names
+        self.seen = 0
+        self.begin("", 0)
+
+    def begin(self, error: str, count: int) -> None:
+        self.error = error
+        self.left = count
+
+    def __call__(self, words: list[bytes]) -> list[bytes]:
+        if words[0].upper() not in self.names:
+            return words
+        self.seen += 1
+        if self.left <= 0:
+            return words
+        self.left -= 1
+        return [b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", self.error.encode()]
+
+
 class Proxy:
     """Forwards to a port. A connection is slow or silent from the moment at which its client sends a pattern."""
 
@@ -70,6 +92,7 @@ class Proxy:
         self.is_hurried = threading.Event()  # ends each delay
         self.doomed = b""
         self.replies_to_lose = 0
+        self.accepted = 0  # connections, also those that have reached no server
         self.links: list[Link] = []
         self.port = port
         self.listen()
@@ -90,6 +113,7 @@ class Proxy:
         with suppress(OSError):
             while True:
                 client = self.listener.accept()[0]
+                self.accepted += 1
                 threading.Thread(target=self._open, args=[client, self.target], daemon=True).start()
 
     def _open(self, client: socket.socket, target: int) -> None:

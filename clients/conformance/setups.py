@@ -287,20 +287,27 @@ class Cluster(Single):
         self.server.call("CONFIG", "SET", "cluster-announce-port", port)
         self.wait_until_known(port)
 
-    def migrate_keys(self) -> Server:
-        """Moves the keys to another master, and returns that one. The slot stays, so its master replies with ASK."""
+    def open_slot(self) -> Server:
+        """Begins to move the slot of `k` to another master, and returns that one."""
         source, target = self.server, self.masters[0]
         source_id, target_id = source.call("CLUSTER", "MYID"), target.call("CLUSTER", "MYID")
         target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source_id)
         source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target_id)
-        source.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *source.call("KEYS", "*"))
         return target
 
-    def move_slot(self) -> None:
-        target = self.migrate_keys()
+    def migrate_keys(self) -> Server:
+        """Moves the keys to another master, and returns that one. The slot stays, so its master replies with ASK."""
+        target = self.open_slot()
+        self.server.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *self.server.call("KEYS", "*"))
+        return target
+
+    def close_slot(self, target: Server) -> None:
         for node in target, self.server, self.masters[2]:
             node.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.call("CLUSTER", "MYID"))
         self.server = target
+
+    def move_slot(self) -> None:
+        self.close_slot(self.migrate_keys())
 
     def add_replica(self) -> Server:
         replica = self.start("cluster-enabled yes")

@@ -24,6 +24,8 @@ SHORT_TTL_MS = 3000
 TAKEN = "{k}taken"
 # Each key with this beginning has only one caller.
 PRIVATE = "{k}private"
+# Each key with this beginning is incremented by the job of one call.
+COUNTER = "{k}counter"
 # The turns go on this soon after a fault, even if an opening must time out first.
 RECOVERY_S = 30
 # A cut can swallow a command that is this much older, and one that comes this much later.
@@ -86,7 +88,7 @@ class Storm:
     def add_caller(self) -> None:
         choose = self.callers.choice
         key = choose(["k", "k", "{k}mixed", f"{PRIVATE}{len(self.crowd.calls)}", TAKEN])
-        endings: list[dict[str, int]] = [
+        endings: list[dict[str, object]] = [
             {"wait": 0},
             {"wait": 200},
             {"wait": self.callers.randint(1, 3000)},
@@ -97,6 +99,14 @@ class Storm:
             options = {}
         if key == "{k}mixed" and choose([True, False]):
             options["shared"] = 1
+        counter = f"{COUNTER}{len(self.crowd.calls)}"
+        jobs: list[dict[str, object]] = [
+            {},
+            {"guard": f"GET,{counter}"},
+            {"guard": f"INCR,{counter}"},
+            {"commit": f"INCR,{counter}"},
+        ]
+        options.update(choose(jobs))
         # The short lease ends in an outage. The long one shows each lock that stays behind.
         ttl = choose([SHORT_TTL_MS, 300_000])
         self.crowd.call(choose(self.crowd.workers), key, work=choose([0, 10, 50, 200]), ttl=ttl, **options)

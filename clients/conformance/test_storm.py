@@ -1,4 +1,4 @@
-"""One holder and the four limits of clients/DESIGN.md, under a crowd and one fault after another."""
+"""One holder, writes that run once, and the four limits of clients/DESIGN.md, in one fault after another."""
 
 import math
 import os
@@ -12,7 +12,7 @@ from network import Command
 from processes import Process
 from scene import LONG, Scene
 from setups import CONNECT_TIMEOUT_MS
-from storm import DEFAULT_TTL_MS, KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, SHORT_TTL_MS, TAKEN, Phase, Storm
+from storm import COUNTER, DEFAULT_TTL_MS, KEPT, KEPT_TTL_MS, PRIVATE, RECOVERY_S, SHORT_TTL_MS, TAKEN, Phase, Storm
 
 FIRST_SEED = int(os.environ.get("SEED") or 1 + int(os.environ.get("SEED_OFFSET", 0)))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("STORMS", 1)))
@@ -45,6 +45,7 @@ def test_storm(scene: Scene, seed: int) -> None:
         checks = (
             check_rest,
             check_holders,
+            check_increments,
             check_time,
             check_work,
             check_releases,
@@ -60,16 +61,18 @@ def test_storm(scene: Scene, seed: int) -> None:
         raise AssertionError("\n".join([f"SEED={seed} SETUPS={scene.setup.name}", *report]))
 
 
-class ForgetfulStorm(Storm):
+class CalmStorm(Storm):
+    def choose_faults(self) -> list[Callable[[], None]]:
+        return []
+
+
+class ForgetfulStorm(CalmStorm):
     """Its only fault is that the server ends a hold during the work, and grants the lock to the other worker."""
 
     def __init__(self, scene: Scene, ttl: int, is_first_lost: bool) -> None:
         super().__init__(scene, FIRST_SEED)
         self.ttl = ttl
         self.is_first_lost = is_first_lost  # The holder before the victim is a victim too.
-
-    def choose_faults(self) -> list[Callable[[], None]]:
-        return []
 
     def recover(self) -> None:
         super().recover()
@@ -109,6 +112,22 @@ def test_control_with_two_holders_in_a_storm(scene: Scene, ttl: int, is_first_lo
     assert sum("outlasts each fault" in finding for finding in findings) == (ttl == KEPT_TTL_MS or is_first_lost)
 
 
+@pytest.mark.setups("single")
+@pytest.mark.timed
+def test_control_with_wrong_increments_in_a_storm(scene: Scene) -> None:
+    storm = CalmStorm(scene, FIRST_SEED)
+    storm.run()
+    worker = storm.crowd.workers[0]
+    twice = storm.crowd.call(worker, "k", guard=f"INCR,{COUNTER}twice")
+    lost = storm.crowd.call(worker, "k", commit=f"INCR,{COUNTER}lost")
+    refused = storm.crowd.call(worker, TAKEN, wait=0, commit=f"INCR,{COUNTER}refused")
+    storm.crowd.finish()
+    assert not list(check_increments(storm))
+    scene.server.call("MSET", f"{COUNTER}twice", 2, f"{COUNTER}lost", 0, f"{COUNTER}refused", 1)
+    findings = list(check_increments(storm))
+    assert all(str(call) in finding for call, finding in zip((twice, lost, refused), findings, strict=True))
+
+
 def write_history(storm: Storm) -> None:
     numbers = {id(link): f"{tap.port}/{n}" for tap in storm.network.taps.values() for n, link in enumerate(tap.links)}
     events = [(it.at, f"{numbers.get(id(it.link))} {' '.join(it.words)}") for it in storm.network.commands]
@@ -130,11 +149,31 @@ def commands_by_name(storm: Storm) -> dict[str, list[Command]]:
 
 
 def ttl_ms(call: Call) -> int:
-    return call.options.get("ttl", DEFAULT_TTL_MS)
+    return int(call.options.get("ttl", DEFAULT_TTL_MS))
 
 
 def may_share(one: Call, other: Call) -> bool:
     return "shared" in one.options and "shared" in other.options
+
+
+def has_failed_job(call: Call) -> bool:
+    has_job = "guard" in call.options or "commit" in call.options
+    return has_job and bool(call.token) and "ran" not in call.times
+
+
+def check_increments(storm: Storm) -> Iterator[str]:
+    """No increment runs twice, and the outcome of each commit is true. A failover can lose a guarded write."""
+    for call in storm.crowd.calls:
+        name, _, counter = call.options.get("commit", call.options.get("guard", "")).partition(",")
+        if name != "INCR":
+            continue
+        if "guard" in call.options or call.outcome.startswith(("unconfirmed", "cancelled")):
+            allowed = [0, 1]
+        else:
+            allowed = [1] if "ran" in call.times else [0]
+        count = int(storm.setup.server.call("GET", counter) or 0)
+        if count not in allowed:
+            yield f"Once: the increment has run {count} times for {call}"
 
 
 def check_holders(storm: Storm) -> Iterator[str]:
@@ -156,9 +195,10 @@ def check_holders(storm: Storm) -> Iterator[str]:
                 yield f"One holder: {call} overlaps {rival}"
 
         held_until[call.name] = call.times["done"]
-        if call.outcome.startswith("lost"):
-            if ttl_ms(call) >= KEPT_TTL_MS:
-                yield f"One holder: {call} has lost a lease that outlasts each fault"
+        if call.outcome.startswith("lost") and ttl_ms(call) >= KEPT_TTL_MS:
+            yield f"One holder: {call} has lost a lease that outlasts each fault"
+        # The error of a job can take the place of a loss.
+        if call.outcome.startswith("lost") or has_failed_job(call):
             # A lease begins after its request, and after the earlier holds.
             earliest_grant = max([call.times["asks"], *(held_until[rival.name] for rival in rivals)])
             held_until[call.name] = min(call.times["done"], earliest_grant + ttl_ms(call) / 1000)
@@ -255,7 +295,9 @@ def check_rest(storm: Storm) -> Iterator[str]:
         remains = {
             "commands": dict(Counter(recent)),
             "blockers": len(network.open_blockers()),
-            "locks": [key for key in storm.setup.server.call("KEYS", "*k*") if key != TAKEN][:5],
+            "locks": [key for key in storm.setup.server.call("KEYS", "*k*") if not key.startswith((TAKEN, COUNTER))][
+                :5
+            ],
         }
         return [f"Rest: {what} remain: {found}" for what, found in remains.items() if found]
 
@@ -268,7 +310,8 @@ def check_control(storm: Storm) -> Iterator[str]:
     for call in storm.crowd.calls:
         if "cancel" in call.options and storm.crowd.is_late(call, call.options["cancel"] / 1000):
             yield f"Control: the cancellation has not ended {call}"
-        if "wait" not in call.options and call.outcome.split()[0] not in ("ok", "lost", "cancelled"):
+        is_expected = call.outcome.split()[0] in ("ok", "lost", "cancelled") or has_failed_job(call)
+        if "wait" not in call.options and not is_expected:
             yield f"Control: something else than a cancellation has ended {call}"
         if call.key.startswith(PRIVATE) and call.outcome.startswith("taken"):
             yield f"Control: nobody else has held the lock of {call}"
@@ -277,7 +320,9 @@ def check_control(storm: Storm) -> Iterator[str]:
 def check_calm(storm: Storm) -> Iterator[str]:
     """A short lease can be lost on a busy machine, but nothing else may fail before the first fault."""
     for call in storm.crowd.calls:
-        is_expected = call.outcome.split()[0] in ("ok", "taken", "cancelled", "lost")
+        # A cancellation can leave a commit unconfirmed.
+        is_cut_short = "cancel" in call.options and call.outcome.startswith("unconfirmed")
+        is_expected = call.outcome.split()[0] in ("ok", "taken", "cancelled", "lost") or is_cut_short
         if call.times["result"] < storm.phases[0].start and not is_expected:
             yield f"Time: without a fault, {call} has failed"
 

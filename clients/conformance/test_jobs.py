@@ -1,0 +1,176 @@
+"""The work survives what the lock survives: readers and a campaign of coupons, through one fault each."""
+
+import re
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from crowd import Call, Crowd
+from scene import LONG, Scene
+from servers import PATIENCE_S, eventually
+from setups import HOST, SLOT, Cluster, Sentinel
+from zones import ClusterZones, Zones
+
+READERS = 40
+CLAIMANTS = 4  # at a time
+PLENTY = 1_000_000
+LAST_COUPONS = 2
+# This outlasts the timeouts of all clients.
+OUTAGE_S = 6
+
+
+class Campaign:
+    """Each call is one try of the recipe "Hand out coupons". This class has the loop around it."""
+
+    def __init__(self, scene: Scene, crowd: Crowd) -> None:
+        self.scene, self.crowd = scene, crowd
+        self.users = 0
+        self.tries: list[Call] = []  # that have not ended
+        self.winners: set[str] = set()  # who has been told so
+        self.errors: list[str] = []  # that the recipe does not settle
+
+    def claim(self, user: str) -> None:
+        self.tries.append(self.crowd.call(self.crowd.workers[0], "k", claim=user))
+
+    def step(self, claimants: int) -> None:
+        while len(self.tries) < claimants:
+            self.users += 1
+            self.claim(f"user{self.users}")
+        self.crowd.tick()
+        for call in [call for call in self.tries if call.outcome]:
+            self.tries.remove(call)
+            user = str(call.options["claim"])
+            if re.match("unconfirmed|error.*NOREPLICAS", call.outcome):
+                self.claim(user)
+            elif call.outcome != "ok":
+                self.errors.append(call.outcome)
+            elif "won" in call.times:
+                self.winners.add(user)
+
+    def run_until(self, is_over: Callable[[], bool], claimants: int = CLAIMANTS) -> None:
+        end = time.monotonic() + 3 * PATIENCE_S
+        while not is_over():
+            assert time.monotonic() < end, f"the campaign does not go on: {self.tries}, {self.errors[:3]}"
+            self.step(claimants)
+
+    def finish(self) -> None:
+        self.run_until(lambda: not self.tries, claimants=0)
+
+    def faults(self, coupons: int) -> list[str]:
+        stock = int(self.scene.server.call("GET", "{k}stock"))
+        stored = self.scene.server.call("HGETALL", "{k}winners")
+        faults = [f"{user} has {count} coupons" for user, count in stored.items() if count != "1"]
+        faults += [f"the coupon of {user} is lost" for user in self.winners - set(stored)]
+        faults += [f"{user} does not know of the coupon" for user in set(stored) - self.winners]
+        if stock + len(stored) != coupons:
+            faults.append(f"{stock} coupons are left, and {len(stored)} of {coupons} are handed out")
+        return self.errors + faults
+
+
+def work_through(scene: Scene, fault: Callable[[], None]) -> list[str]:
+    """Returns what has gone wrong for the jobs."""
+    scene.server.call("SET", "{k}stock", PLENTY)
+    crowd = Crowd(scene.worker())
+    readers = [crowd.call(crowd.workers[0], f"{{k}}reader{n}", ttl=LONG, until="{k}end") for n in range(READERS)]
+    crowd.expect("held", *readers)
+    campaign = Campaign(scene, crowd)
+    campaign.run_until(lambda: len(campaign.winners) > 10)
+    with ThreadPoolExecutor(1) as thread:
+        raging = thread.submit(fault)
+        campaign.run_until(raging.done)
+        raging.result()
+    campaign.finish()
+    faults = campaign.faults(PLENTY)
+
+    coupons = len(campaign.winners) + LAST_COUPONS
+    scene.server.call("SET", "{k}stock", LAST_COUPONS)
+    campaign.step(2 * LAST_COUPONS)
+    campaign.finish()
+    if len(campaign.winners) != coupons:
+        faults.append(f"{len(campaign.winners)} users have won one of {coupons} coupons")
+
+    scene.server.call("SET", "{k}end", 1)
+    crowd.finish()
+    return faults + [f"a reader has failed: {call.outcome}" for call in readers if call.outcome != "ok"]
+
+
+@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.parametrize("master", ["crashes", "vanishes", "is cut off"])
+@pytest.mark.load
+def test_jobs_in_a_failover(scene: Scene, master: str) -> None:
+    """If the host of the master vanishes, no connection closes."""
+    setup = scene.setup
+    assert isinstance(setup, Zones)
+
+    def fail_over() -> None:
+        old = setup.cut_off()
+        if master == "crashes":
+            setup.kill(old)
+        elif master == "vanishes":
+            setup.tell_gates("hide", setup.public_port(old))
+        time.sleep(OUTAGE_S - 2)  # The failover takes the rest.
+        setup.promote_outside()
+
+    assert not work_through(scene, fail_over)
+
+
+@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.load
+def test_jobs_in_a_planned_failover(scene: Scene) -> None:
+    setup = scene.setup
+
+    def hand_over() -> None:
+        if isinstance(setup, ClusterZones):
+            setup.replicas[0].call("CLUSTER", "FAILOVER")
+            setup.await_successor()
+        elif isinstance(setup, Sentinel):
+            setup.server.call("CLIENT", "PAUSE", LONG, "WRITE")
+            time.sleep(OUTAGE_S)
+            setup.hand_over()
+
+    assert not work_through(scene, hand_over)
+
+
+@pytest.mark.setups("single", "sentinel")
+@pytest.mark.load
+def test_jobs_in_a_restart(scene: Scene) -> None:
+    server = scene.server
+    server.call("CONFIG", "SET", "appendfsync", "always", "appendonly", "yes")
+
+    def has_aof() -> bool:
+        persistence = server.client.info("persistence")
+        return not (persistence["aof_rewrite_in_progress"] or persistence["aof_rewrite_scheduled"])
+
+    def restart() -> None:
+        server.kill()
+        time.sleep(OUTAGE_S)
+        assert server.start("--appendonly", "yes", "--appendfsync", "always")
+
+    eventually("the AOF is complete", has_aof)
+    assert not work_through(scene, restart)
+
+
+@pytest.mark.setups("cluster")
+@pytest.mark.load
+def test_jobs_in_a_reshard(scene: Scene) -> None:
+    setup = scene.setup
+    assert isinstance(setup, Cluster)
+
+    def reshard() -> None:
+        source, target = setup.server, setup.open_slot()
+        while keys := source.call("CLUSTER", "GETKEYSINSLOT", SLOT, 5):
+            source.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *keys)
+            time.sleep(0.4)
+        setup.close_slot(target)
+
+    assert not work_through(scene, reshard)
+
+
+@pytest.mark.setups("single")
+@pytest.mark.load
+def test_control_with_a_lost_coupon(scene: Scene) -> None:
+    def lose_a_write() -> None:
+        scene.server.call("HDEL", "{k}winners", "user1")
+
+    assert "the coupon of user1 is lost" in work_through(scene, lose_a_write)
