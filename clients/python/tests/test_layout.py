@@ -21,7 +21,16 @@ FOLDERS = "_system", "_net", "_lock"
 PUBLIC_NAMES = {
     "redislock._asyncio": ["AsyncBlock", "AsyncHold", "AsyncLocks"],
     "redislock._dropin": ["Lock"],
-    "redislock._errors": ["Deadlock", "LockError", "LockLost", "LockTaken", "NestedLock", "Quarantine"],
+    "redislock._errors": [
+        "Deadlock",
+        "Halted",
+        "LockError",
+        "LockLost",
+        "LockTaken",
+        "NestedLock",
+        "Quarantine",
+        "Unconfirmed",
+    ],
     "redislock._exit": ["handle_signals"],
     "redislock._memory": ["AsyncMemoryLocks", "MemoryLocks"],
     "redislock._options": ["Options"],

@@ -17,8 +17,9 @@ from unittest.mock import Mock
 
 import pytest
 import redis
+from proxy import Refusals
 from servers import ROOT, Server, eventually
-from setups import HOST, Single
+from setups import HOST, Sentinel, Single
 
 import redislock
 
@@ -63,7 +64,32 @@ def test_recipe_charges_once(setup: Single) -> None:
     with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor() as threads:
         assert list(threads.map(lambda _: names["pay"](locks, 7, 100), range(4))) == ["receipt"] * 4
     charge.assert_called_once_with(100, idempotency_key="order-7")
-    assert sum(map(count_guards, setup.data_servers())) == 4 + 1, "each call reads with guard, and one writes"
+    assert sum(map(count_guards, setup.data_servers())) == 4, "each call reads with guard"
+
+
+@pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
+def test_recipe_hands_out_each_coupon_once(setup: Single) -> None:
+    """The first commits meet each error that the recipe settles, and the later ones a planned failover."""
+    assert isinstance(setup, Sentinel)
+    names: dict[str, Any] = {"redis": redis, "redislock": redislock, "time": time}
+    exec(snippet(RECIPES, "## Hand out coupons"), names)
+    setup.server.call("SET", "{sale}:stock", 30)
+    proxy = setup.reroute()
+    proxy.rewrite = refusals = Refusals(b"LOCK.COMMIT")
+    client = redis.Sentinel([(HOST, setup.sentinel.port)]).master_for("main")
+    with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor(4) as threads:
+        proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+        assert names["claim"](locks, "lost reply")
+        for error in "NOREPLICAS too few", "UNBLOCKED in vain":
+            refusals.begin(error, 1)
+            assert names["claim"](locks, error)
+        assert refusals.seen == 1 + 2 + 2
+        claims = {f"user{number}": threads.submit(names["claim"], locks, f"user{number}") for number in range(40)}
+        setup.hand_over()
+    winners = {user for user, claim in claims.items() if claim.result()}
+    assert len(winners) == 30 - 3
+    assert winners == {user for user in setup.server.call("SMEMBERS", "{sale}:winners") if user in claims}
+    assert setup.server.call("GET", "{sale}:stock") == "0"
 
 
 def test_celery(server: Server, tmp_path: Path) -> None:

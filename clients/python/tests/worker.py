@@ -11,16 +11,16 @@ import threading
 import time
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from typing import Any
 
 import redis.asyncio
 from redis.backoff import NoBackoff
 
-from redislock import AsyncLocks, Deadlock, LockLost, Locks, LockTaken, NestedLock, Quarantine
+from redislock import AsyncLocks, Deadlock, Halted, LockLost, Locks, LockTaken, NestedLock, Quarantine, Unconfirmed
 
 KINDS: Any = {LockLost: "lost", LockTaken: "taken", Deadlock: "deadlock", NestedLock: "nested"}
-KINDS[Quarantine] = "quarantine"
+KINDS.update({Quarantine: "quarantine", Unconfirmed: "unconfirmed"})
 PAUSE = 0.025
 TIMES = "ttl", "wait", "at_least", "at_most", "cooldown"
 arguments = dict(argument.split("=", 1) for argument in sys.argv[2:])
@@ -38,6 +38,8 @@ def say(*words: object) -> None:
 def report(word: str) -> Generator[None]:
     try:
         yield
+    except Halted as error:
+        say(word, "halted", error.command_number, error)
     except Exception as error:
         say(word, KINDS.get(type(error), "error"), error)
     else:
@@ -170,6 +172,41 @@ def tell(given: dict[str, str], *words: object) -> None:
     say("call", given["id"], time.time_ns() // 1_000_000, *words)
 
 
+def send(hold: Any, line: list[str]) -> Any:
+    """Calls `guard` or `commit`, as the first word says."""
+    return hold.guard(*line[1:]) if line[0] == "guard" else hold.commit(*chain(line))
+
+
+def job(hold: Any, given: dict[str, str], sleep: Any) -> Generator[Any, Any, None]:
+    """Yields the result of each step, and gets it back. With asyncio, it is awaited in between."""
+    for verb in given.keys() & {"guard", "commit"}:
+        for _ in range(int(given.get("times", 1))):
+            yield send(hold, [verb, *given[verb].split(",")])
+        tell(given, "ran")
+    while "until" in given and not (yield hold.guard("EXISTS", given["until"])):
+        yield sleep(0.5)
+    if user := given.get("claim"):
+        if (yield hold.guard("HEXISTS", "{k}winners", user)):
+            tell(given, "won")
+        elif int((yield hold.guard("GET", "{k}stock"))) > 0:
+            yield hold.commit(("DECR", "{k}stock"), ("HINCRBY", "{k}winners", user, 1))
+            tell(given, "won")
+
+
+def run_job(hold: Any, given: dict[str, str]) -> None:
+    steps, result = job(hold, given, time.sleep), None
+    with suppress(StopIteration):
+        while True:
+            result = steps.send(result)
+
+
+async def run_job_async(hold: Any, given: dict[str, str]) -> None:
+    steps, result = job(hold, given, asyncio.sleep), None
+    with suppress(StopIteration):
+        while True:
+            result = await steps.send(result)
+
+
 def call(locks: Locks, words: list[str]) -> None:
     given = dict(word.split("=") for word in words)
     cancel_at = math.inf
@@ -181,8 +218,11 @@ def call(locks: Locks, words: list[str]) -> None:
         with request(locks.lock, words) as hold:
             tell(given, "held", hold.token)
             cancel_at = math.inf
-            hold.wait_lost(int(given["work"]) / 1000)
-            tell(given, "done")
+            try:
+                run_job(hold, given)
+                hold.wait_lost(int(given["work"]) / 1000)
+            finally:
+                tell(given, "done")
     except Exception as error:
         tell(given, "result", "cancelled" if time.monotonic() >= cancel_at else KINDS.get(type(error), "error"), error)
     else:
@@ -205,6 +245,7 @@ async def call_async(locks: AsyncLocks, words: list[str]) -> None:
             tell(given, "held", hold.token)
             try:
                 block_loop(given.get("busy"))
+                await run_job_async(hold, given)
                 await asyncio.sleep(int(given["work"]) / 1000)
             finally:
                 tell(given, "done")
@@ -239,13 +280,19 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
     def settle(result: Any) -> Any:
         return run(result) if loop else result
 
-    by_hand = []
+    def send_and_report(hold: Any, line: list[str]) -> None:
+        with report("sent"):
+            settle(send(hold, line))
+
+    by_hand: list[Any] = []
     # Python cannot exit while a daemon thread reads from sys.stdin.
     with open(0, "rb", closefd=False) as stream:
         for line in (text.decode().split() for text in stream):
             if line[0] == "crowd":
-                job = crowd(locks, dict(pair.split("=") for pair in line[1:]))
-                threading.Thread(target=run, args=[job], daemon=True).start()
+                callers = crowd(locks, dict(pair.split("=") for pair in line[1:]))
+                threading.Thread(target=run, args=[callers], daemon=True).start()
+            elif line[0] == "send":
+                threading.Thread(target=send_and_report, args=[by_hand[-1], line[1:]], daemon=True).start()
             elif line[0] == "call" and loop:
                 asyncio.run_coroutine_threadsafe(call_async(locks, line[1:]), loop)
             elif line[0] == "call":

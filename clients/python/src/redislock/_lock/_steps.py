@@ -11,20 +11,18 @@ After an exception or a cancellation, the driver closes the generator. So a `fin
 
 import logging
 import math
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import Any, Literal, TypeVar
+from typing import Literal, TypeVar
 
-from .._errors import LockLost, code
+from .._errors import Halted, LockLost, Unconfirmed
 from .._native import in_own_thread
 from .._net._blockers import BlockedCall
 from .._net._call import Call, nap
 from .._net._connection import Purpose
 from .._net._errand import Errand
-from .._options import Word
-from .._system._clock import LONG_AGO, now
+from .._system._clock import now
 from . import _exit_hooks
-from ._lease import GONE
 from ._request import Request
 from ._runtime import Runtime
 
@@ -33,8 +31,6 @@ Steps = Generator[Call | float, None, T]
 
 MAX_RELEASE_WAIT = 0.5  # how long a caller waits for a release, which then goes on in the background
 CLOSE_PAUSE = 0.005  # between two checks whether all requests have ended
-LARGE = 16384  # Sending more bytes can block.
-NUMBER_SIZE = 8  # the bytes that a number in a command is taken to have
 CLOSED = "its Locks object is closed"
 
 
@@ -75,6 +71,7 @@ def send(request: Request, call: Call, *, direct: bool = True) -> Steps[Call]:
     if call.done:
         return call
     timed_out = Call(call.key, call.words, call.time_left)  # The thread may still write to the old Call.
+    timed_out.is_delivered = call.is_delivered
     timed_out.error = runtime.router.connector.silence()
     return timed_out
 
@@ -119,8 +116,11 @@ def _release_wait(request: Request) -> float:
 
 
 def _loss_replaces(error: BaseException | None) -> bool:
-    """An exit or a cancellation must reach its handler, and one LockLost is enough."""
-    if isinstance(error, LockLost):
+    """An exit or a cancellation must reach its handler, and one LockLost is enough.
+
+    The errors of a commit stay too, because LockLost would hide that its commands may have run.
+    """
+    if isinstance(error, LockLost | Unconfirmed | Halted):
         return False
     return error is None or isinstance(error, Exception)
 
@@ -133,7 +133,7 @@ def _send_last(request: Request, end: float) -> Steps[None]:
         if not words:
             progress = "ended"
             request.finish()
-        elif now() < end and not request.awaits_extension:
+        elif now() < end and not request.must_delay_release:
             progress = "maybe sent"
             call = Call(request.keys[0], words, lambda: end - now())
             call.travels_alone = request.has_short_lease
@@ -197,22 +197,6 @@ def wait_lost(request: Request, timeout: float | None) -> Steps[bool]:
             yield min(left, end - now())
         else:
             return False
-
-
-def guard(request: Request, command: Sequence[Word]) -> Steps[Any]:
-    """Sends a command with LOCK.GUARD, at most once, and returns its reply."""
-    check(request)
-    key = request.keys[0]
-    size = sum(len(word) if isinstance(word, str | bytes | memoryview) else NUMBER_SIZE for word in command)
-    call = Call(key, ["LOCK.GUARD", key, request.lease.token, *command], request.lease.time_left)
-    call.repeatable = False
-    call.awaits_opening_from = LONG_AGO
-    call = yield from send(request, call, direct=size < LARGE)
-    if call.error:
-        if code(call.error) == "STALE":
-            request.lease.lose(GONE)
-        check(request)
-    return call.result()
 
 
 def close(runtime: Runtime[Request]) -> Generator[float, None, None]:

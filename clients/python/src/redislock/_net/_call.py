@@ -31,6 +31,7 @@ class Call:
 
     # What has happened on its way.
     repeated = False  # an earlier copy may have run, or may still be under way
+    is_delivered = False  # a server may have the last copy, and has not redirected it
     retries = False  # the last error is a fault of one connection, so another one gets the call
     was_in_batch = False  # a batch has got its reply
     opening: Attempt[None] | None = None  # the first opening that it has waited for at the current master
@@ -45,6 +46,7 @@ class Call:
     def begin(self, address: Address) -> Sequence[object]:
         """Returns the words, in the moment before they are sent. Check `time_left` afterwards."""
         self.sent_at = now()
+        self.is_delivered = True
         self.address = address
         return self.words
 

@@ -20,6 +20,7 @@ from ._sentinels import Sentinels
 from ._topology import Cluster, Topology
 
 MAX_CALLER_CONNECTIONS = 8  # for threads that send their own commands
+PROBE_PAUSE = 0.1  # between two repeats of any guards or commits, while their masters fail
 MAX_REDIRECTIONS = 5  # It counts all tries of a call, also those on other connections.
 
 
@@ -37,6 +38,8 @@ class Router:
     No method that sends raises an error of the server or the connection. It puts the outcome into the call.
     """
 
+    has_outages = True
+
     def __init__(self, connector: Connector) -> None:
         self.connector = connector
         self.topology = _topology_of(connector, self._depose)
@@ -47,6 +50,7 @@ class Router:
         self._opens_until = now() + connector.opening_time  # the first opening; the first reply ends it
         self._served_at: dict[Address | None, float] = {}  # the last good reply of each master
         self._refused_at: dict[Address | None, float] = {}  # when each master has last reported an outage
+        self._next_probe = 0.0
         self._closed = False
         self._async_errors: tuple[type[Exception], ...] = (*connector.errors, asyncio.TimeoutError)
         self._masters: dict[Address, Master] = {}
@@ -67,6 +71,18 @@ class Router:
     def served_at(self, key: bytes) -> float:
         """Returns the time of the last good reply from the master of the key."""
         return self._served_at.get(self.topology.last(key), LONG_AGO)
+
+    def admits_repeat(self, key: bytes, failed_at: float) -> bool:
+        """Tells whether a guard or a commit may try again now.
+
+        Each try can cost a connection, as after LOADING. So the holders take turns, until their master works again.
+        """
+        if self.served_at(key) > failed_at:
+            return True
+        if now() < self._next_probe:
+            return False
+        self._next_probe = now() + PROBE_PAUSE
+        return True
 
     def try_send(self, call: Call) -> None:
         """Completes the call if a connection is ready. Opening one could take longer than the caller may wait.
@@ -240,6 +256,8 @@ class Router:
                 master.health.refused_at = now()
             master.sweep()
             self.blockers.sweep()
+        if self._redirects(error):
+            call.is_delivered = False
         retries = call.retries
         call.retries = False
         call.error = self.connector.silence() if isinstance(error, asyncio.TimeoutError) else error

@@ -1,0 +1,193 @@
+"""Guards and commits: the commands that the server runs only for a live token. They are steps, as in `_steps`."""
+
+import math
+from collections.abc import Sequence
+from typing import Any, Literal
+
+from .._errors import (
+    NO_COMMIT,
+    Halted,
+    LockError,
+    Unconfirmed,
+    code,
+    describe,
+    is_broken,
+    is_demoted,
+    is_of_arguments,
+    is_temporary,
+    is_timeout,
+    lacks_module,
+)
+from .._net._call import Call
+from .._options import Word
+from .._system._clock import LONG_AGO, now
+from ._lease import GONE, MAX_ERROR_PAUSE
+from ._reads import is_read
+from ._request import Request
+from ._steps import Steps, check, send, wait_lost
+
+MAX_REPEAT_TIME = 15.0  # from the call to the start of its last try
+MIN_REPEAT_PAUSE = 0.1
+LARGE = 16384  # Sending more bytes can block.
+NUMBER_SIZE = 8  # the bytes that a number in a command is taken to have
+
+# After these errors, the command has not run. The router gives up after a few redirections.
+_NOT_RUN = {"ASK", "LOADING", "MASTERDOWN", "MOVED", "QUARANTINE", "READONLY", "TRYAGAIN"}
+# A server can send these to a command that has run, and that waits for its reply.
+_INTERRUPTED = {"CLUSTERDOWN", "UNBLOCKED"}
+
+
+class _Try(Call):
+    """One try of a guard. Nothing below this file repeats it, except after a redirection."""
+
+    repeatable = False
+    awaits_opening_from = LONG_AGO
+
+    def __init__(self, request: Request, words: Sequence[Word], start_by: float) -> None:
+        super().__init__(request.keys[0], words, self._look)  # `abandon` ends this cycle.
+        self._lease = request.lease
+        self._start_by = start_by
+
+    @property
+    def only_reads(self) -> bool:
+        return is_read(self.words[3])
+
+    def _look(self) -> float:
+        left = self._lease.time_left()
+        return left if self.is_delivered else min(left, self._start_by - now())
+
+
+class _CommitTry(_Try):
+    """Awaits its reply even after a loss or a release, because only the reply tells what has run."""
+
+    borrows = False  # It would occupy a connection for extensions while it waits for a replica.
+
+    @property
+    def only_reads(self) -> bool:
+        return False
+
+    def _look(self) -> float:
+        if self.is_delivered:
+            return math.inf  # The silence of its connection ends the wait.
+        return min(self._lease.time_to_commit(), self._start_by - now())
+
+
+def guard(request: Request, command: Sequence[Word]) -> Steps[Any]:
+    """Sends a command with LOCK.GUARD, and returns its reply."""
+    call = yield from _insist(request, _Try, ["LOCK.GUARD", request.keys[0], request.lease.token, *command])
+    return _result(request, call)
+
+
+def commit(
+    request: Request, commands: Sequence[Sequence[Word]], replicas: int | None, enclosing: Sequence[Request] = ()
+) -> Steps[list[Any]]:
+    """Sends commands with LOCK.COMMIT, and returns their replies. The loss of an `enclosing` lock can cancel it."""
+    if not commands or not all(isinstance(command, list | tuple) and command for command in commands):
+        raise TypeError('commit takes one tuple for each command, such as ("SET", "key", 1)')
+    words: list[Word] = ["LOCK.COMMIT", request.keys[0], request.lease.token]
+    if replicas is not None:
+        words += ["REPLICAS", replicas]
+    for command in commands:
+        words += [len(command), *command]
+    call = yield from _insist(request, _CommitTry, words, enclosing)
+    error = call.error
+    if error and code(error) == "HALTED":
+        raise Halted(str(error)) from error
+    if error and _may_have_run(call, error):
+        raise Unconfirmed(f"the commit under {request.label} may have run: {describe(error)}") from error
+    if error and lacks_module(error):
+        raise LockError(NO_COMMIT) from error
+    return list(_result(request, call))
+
+
+def _result(request: Request, call: Call) -> Any:
+    if call.error:
+        if code(call.error) == "STALE":
+            request.lease.lose(GONE)
+        check(request)
+    return call.result()
+
+
+def _may_have_run(call: Call, error: Exception) -> bool:
+    if not call.is_delivered or is_of_arguments(error) or is_demoted(error):
+        return False
+    return not code(error) or code(error) in _INTERRUPTED or str(error).startswith("internal error")
+
+
+def _repeat_rule(call: _Try, error: Exception) -> Literal["repeat", "repeat on another master", "fail"]:
+    """Decides what follows a try that has failed. clients/DESIGN.md has this rule as a table."""
+    if not call.is_delivered:
+        return "repeat" if is_temporary(error, reached=True) else "fail"
+    if code(error) in _NOT_RUN or is_demoted(error):
+        return "repeat"
+    if not call.only_reads:
+        return "fail"
+    if is_timeout(error):
+        return "repeat on another master"
+    return "repeat" if is_broken(error) or code(error) in _INTERRUPTED else "fail"
+
+
+def _insist(
+    request: Request, kind: type[_Try], words: Sequence[Word], enclosing: Sequence[Request] = ()
+) -> Steps[Call]:
+    """Returns the outcome of the last try."""
+    check(request)
+    end = now() + MAX_REPEAT_TIME
+    start_by = math.inf  # The first try may wait for a backlog, or for a connection that opens slowly.
+    while True:
+        call = kind(request, words, start_by)
+        outcome = yield from _send(request, call, enclosing)
+        if not outcome.error or not request.runtime.router.has_outages:
+            return outcome
+        verdict = _repeat_rule(call, outcome.error)
+        if verdict == "fail":
+            return outcome
+        if verdict == "repeat on another master":
+            may_repeat = yield from _await_other_master(request, call, end)
+        else:
+            may_repeat = yield from _pause(request, end)
+        if not may_repeat:
+            return outcome
+        start_by = end
+
+
+def _send(request: Request, call: _Try, enclosing: Sequence[Request]) -> Steps[Call]:
+    size = sum(len(word) if isinstance(word, str | bytes | memoryview) else NUMBER_SIZE for word in call.words)
+    if not isinstance(call, _CommitTry):
+        return (yield from send(request, call, direct=size < LARGE))
+    try:
+        request.commits.add(call)
+        check(request)  # This comes second, so that a release in another thread either waits or is seen.
+        return (yield from send(request, call, direct=size < LARGE))
+    except GeneratorExit:
+        for outer in request, *enclosing:
+            if call.is_delivered and outer.lease.loss:
+                outer.has_cut_commit = True
+        raise
+    finally:
+        request.commits.discard(call)
+
+
+def _pause(request: Request, end: float) -> Steps[bool]:
+    """Returns True when the next try is due, and False if the hold or the time ends before."""
+    failed_at = now()
+    while True:
+        time_so_far = now() - (end - MAX_REPEAT_TIME)
+        pause = min(max(MIN_REPEAT_PAUSE, time_so_far / 10), MAX_ERROR_PAUSE)
+        if now() + pause >= end or (yield from wait_lost(request, pause)):
+            return False
+        if request.runtime.router.admits_repeat(request.keys[0], failed_at):
+            return True
+
+
+def _await_other_master(request: Request, silent: _Try, end: float) -> Steps[bool]:
+    """An extension finds the master that works. If that is the silent one, the read was only slow."""
+    if not silent.address:  # The package sees no change behind a single address.
+        return False
+    silent_at = now()
+    request.wake()
+    while now() < end and not (yield from wait_lost(request, MIN_REPEAT_PAUSE)):
+        extended_at, address = request.lease.extended
+        if extended_at >= silent_at:
+            return address != silent.address
+    return False

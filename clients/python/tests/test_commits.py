@@ -1,0 +1,113 @@
+"""What `commit` adds in Python. clients/conformance has its outcomes and its repeats."""
+
+import asyncio
+import pickle
+from contextlib import closing
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import redis.asyncio
+from conftest import LONG
+from proxy import Refusals
+from servers import Server, eventually
+from setups import HOST, Sentinel, Single
+
+from redislock import AsyncLocks, AsyncMemoryLocks, Halted, LockLost, Locks, MemoryLocks, Unconfirmed
+
+BINARY = b"\xff\x00\r\n"
+
+
+def test_replies_and_binary_values(server: Server) -> None:
+    large = BINARY * 100_000
+    with closing(Locks(redis.Redis(HOST, server.port))) as locks, locks.lock("k") as hold:
+        assert hold.commit(("SET", BINARY, large), ["GET", BINARY], ("GET", "missing")) == [b"OK", large, None]
+
+
+@pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
+def test_replicas(setup: Single) -> None:
+    assert isinstance(setup, Sentinel)
+    with closing(Locks(redis.Redis(HOST, setup.server.port))) as locks, locks.lock("k") as hold:
+        setup.replicas[0].freeze()
+        assert hold.commit(("INCR", "count")) == [1]
+        with pytest.raises(Unconfirmed, match="UNBLOCKED"):
+            hold.commit(("INCR", "count"), replicas=2)
+        setup.replicas[0].thaw()
+
+
+@pytest.mark.parametrize("commands", [[], ["SET", "k", 1], [()], [("SET", "a", 1), ("SET", "b", None)]])
+def test_bad_commands_run_nothing(server: Server, commands: list[Any]) -> None:
+    memory = MemoryLocks()
+    for locks in memory, Locks(redis.Redis(HOST, server.port)):
+        with closing(locks), locks.lock("k") as hold, pytest.raises((TypeError, redis.DataError)):
+            hold.commit(*commands)
+    assert not memory.writes
+    assert not server.call("EXISTS", "a")
+
+
+def test_a_reply_that_cannot_be_decoded_is_no_refusal(server: Server) -> None:
+    client = redis.Redis(HOST, server.port, decode_responses=True)
+    with closing(Locks(client)) as locks, locks.lock("k") as hold, pytest.raises(Unconfirmed):
+        hold.commit(("SET", "a", BINARY), ("GET", "a"))
+
+
+def test_a_loss_hides_no_halt(server: Server) -> None:
+    def work(locks: Locks) -> None:
+        with locks.lock("k") as hold:
+            try:
+                hold.commit(("SET", "a", "text"), ("INCR", "a"))
+            finally:
+                server.call("DEL", "k")
+
+    with closing(Locks(redis.Redis(HOST, server.port))) as locks, pytest.raises(Halted) as halted:
+        work(locks)
+    assert pickle.loads(pickle.dumps(halted.value)).command_number == 2
+
+
+async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Single) -> None:
+    proxy = setup.proxy()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.COMMIT", 30
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
+
+    def break_outer_lock() -> None:
+        eventually("the commit runs", lambda: setup.server.call("EXISTS", "count"))
+        setup.server.call("DEL", "outer")
+
+    async def work() -> None:
+        async with locks.lock("outer"), locks.lock("inner") as hold:
+            await asyncio.sleep(0.5)  # The subscription begins.
+            await asyncio.gather(hold.commit(("INCR", "count")), asyncio.to_thread(break_outer_lock))
+
+    with pytest.raises(Unconfirmed, match="outer"):
+        await work()
+    await locks.close()
+
+
+async def test_a_cancellation_ends_the_repeats(setup: Single) -> None:
+    proxy = setup.proxy()
+    proxy.rewrite = refusals = Refusals(b"LOCK.GUARD")
+    refusals.begin("TRYAGAIN for ever", 1000)
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
+    async with locks.lock("k") as hold:
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(hold.guard("INCR", "count"), 0.5)
+        await asyncio.sleep(0.5)
+        refusals.begin("", 0)
+        await asyncio.sleep(0.5)
+        assert await hold.guard("GET", "count") is None
+    await locks.close()
+
+
+async def test_in_memory() -> None:
+    reply = Mock(side_effect=[1, b"OK", 2, redis.ResponseError("WRONGTYPE"), redis.ConnectionError("once")])
+    locks = AsyncMemoryLocks(guard_reply=reply)
+    hold = await locks.acquire("k")
+    assert await hold.commit(("INCR", "a"), ("SET", "b", 1), replicas=2) == [1, b"OK"]
+    with pytest.raises(Halted, match="at command 2"):
+        await hold.commit(("INCR", "a"), ("INCR", "b"), ("INCR", "c"))
+    with pytest.raises(redis.ConnectionError, match="once"):
+        await hold.guard("GET", "a")
+    locks.lose("k")
+    with pytest.raises(LockLost):
+        await hold.commit(("INCR", "c"))
+    assert locks.writes == [["INCR", "a"], ["SET", "b", "1"], ["INCR", "a"], ["INCR", "b"], ["GET", "a"]]
