@@ -10,9 +10,33 @@ import (
 type listeners struct {
 	mu      sync.Mutex
 	byOwner map[string][]*request
+	holds   map[holdName]*lease // those of the granted requests
 }
 
-func newListeners() *listeners { return &listeners{byOwner: map[string][]*request{}} }
+// holdName is how the caller of Guard or Commit names a hold. Two keys can have the same token.
+type holdName struct {
+	key   string
+	token int64
+}
+
+func newListeners() *listeners {
+	return &listeners{byOwner: map[string][]*request{}, holds: map[holdName]*lease{}}
+}
+
+func (ls *listeners) addHold(l *lease) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, key := range l.keys {
+		ls.holds[holdName{key, l.grant.number}] = l
+	}
+}
+
+// holdOf returns nil after the release or the loss, and for a lock of another Client.
+func (ls *listeners) holdOf(key string, token int64) *lease {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.holds[holdName{key, token}]
+}
 
 func (ls *listeners) add(r *request) {
 	ls.mu.Lock()
@@ -23,6 +47,11 @@ func (ls *listeners) add(r *request) {
 func (ls *listeners) remove(r *request) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	if l := r.granted.Load(); l != nil {
+		for _, key := range l.keys {
+			delete(ls.holds, holdName{key, l.grant.number})
+		}
+	}
 	rest := slices.DeleteFunc(ls.byOwner[r.owner.name], func(other *request) bool { return other == r })
 	if len(rest) > 0 {
 		ls.byOwner[r.owner.name] = rest

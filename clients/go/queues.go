@@ -18,7 +18,7 @@ const (
 	ofNewcomers                   // callers that pass that queue, because short waits would run out soon after it
 	ofRequests                    // LOCK.ACQUIRE
 	ofReleases                    // the commands that end a hold or a wait
-	ofGuards                      // LOCK.GUARD
+	ofGuards                      // LOCK.GUARD and LOCK.COMMIT
 	ofExtensions                  // LOCK.EXTEND
 	ofRepeats                     // requests and releases that a timer repeats, before they join their own queues
 )

@@ -57,7 +57,8 @@ func TestTheSemaphoreOfTheReadmeAdmitsAThirdHolder(t *testing.T) {
 	}
 	// A semaphore:
 	err := locks.Do(ctx, "printers", func(ctx context.Context, token int64) error {
-		return locks.Guard(ctx, "printers", token, "RPUSH", "printers:jobs", "invoice").Err()
+		_, err := locks.Commit(ctx, "printers", token, [][]any{{"RPUSH", "printers:jobs", "invoice"}})
+		return err
 	}, redislock.WithLimit(3), redislock.WithWait(5*time.Second))
 	check(t, err)
 	if job := s.LPop(ctx, "printers:jobs").Val(); job != "invoice" {
@@ -72,7 +73,8 @@ func transfer(ctx context.Context, locks *redislock.Client) error {
 		return err
 	}
 	defer mutex.Unlock()
-	return locks.Guard(work, "account:a", mutex.Token(), "MSET", "balance:a", 70, "balance:b", 50).Err()
+	_, err = locks.Commit(work, "account:a", mutex.Token(), [][]any{{"SET", "balance:a", 70}, {"SET", "balance:b", 50}})
+	return err
 }
 
 func TestTheMutexOfTheReadmeWrites(t *testing.T) {
@@ -117,7 +119,8 @@ func TestLoss(t *testing.T) {
 	locks := redislock.NewMemoryLocks()
 	err := locks.Do(t.Context(), "seat:42", func(ctx context.Context, token int64) error {
 		locks.Lose("seat:42")
-		return locks.Guard(ctx, "seat:42", token, "SET", "seat:42:guest", "alice").Err()
+		_, err := locks.Commit(ctx, "seat:42", token, [][]any{{"SET", "seat:42:guest", "alice"}})
+		return err
 	})
 	if !errors.Is(err, redislock.ErrLost) || len(locks.Writes()) > 0 {
 		t.Fatal(err, locks.Writes())

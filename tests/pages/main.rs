@@ -1,10 +1,11 @@
 //! Checks the Markdown pages: their dialogues, their links, and the instructions for installation
-//! and monitoring.
+//! and monitoring. Also checks the packages' copies of the list of reads.
 
 mod dialogues;
 mod install;
 mod links;
 mod monitoring;
+mod reads;
 mod start;
 
 use redis_lock_testkit as support;

@@ -1,0 +1,255 @@
+package redislock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// maxRepeatTime is the time from a call of Guard or Commit to the start of its last try.
+	maxRepeatTime = 15 * time.Second
+	// minRepeatPause is the pause before a repeat. It grows with the time since the call.
+	minRepeatPause = 100 * time.Millisecond
+)
+
+// After these errors, the command has not run. go-redis gives up after a few redirections.
+var notRun = []string{"ASK", "LOADING", "MASTERDOWN", "MOVED", "QUARANTINE", "READONLY", "TRYAGAIN"}
+
+// guarded is one call of Guard or Commit.
+type guarded struct {
+	client *Client
+	name   string
+	key    string
+	token  int64
+	words  []any  // those after the token
+	hold   *lease // nil if the token is not that of a lock which this Client holds
+
+	isCutShort bool // the end of the hold has ended the repeats
+}
+
+func (g *guarded) isCommit() bool { return g.name == "LOCK.COMMIT" }
+
+// try is the outcome of sending a guarded command once.
+type try struct {
+	cmd         *redis.Cmd
+	err         error
+	asked       instant
+	master      string // its address, as far as the client shows it
+	isDelivered bool   // a server may have got the command
+}
+
+// isInterrupted reports whether the server may have sent this error to a command that has run, and awaits its reply.
+func isInterrupted(err error) bool { return code(err) == "UNBLOCKED" || code(err) == "CLUSTERDOWN" }
+
+// mayHaveRun is for a try that has failed.
+func (t try) mayHaveRun() bool {
+	return t.isDelivered && (!isRefusal(t.err) || isInterrupted(t.err) || redis.HasErrorPrefix(t.err, "internal error"))
+}
+
+type verdict int
+
+const (
+	giveUp verdict = iota
+	repeatSoon
+	repeatOnAnotherMaster
+)
+
+// repeatRule decides what follows a try that has failed. clients/DESIGN.md has this rule as a table.
+func (g *guarded) repeatRule(t try) verdict {
+	switch {
+	case !t.isDelivered && g.client.router.mayBeOutage(t.err):
+		return repeatSoon
+	case slices.Contains(notRun, code(t.err)):
+		return repeatSoon
+	case !t.isDelivered || g.isCommit() || !isRead(g.words):
+		return giveUp
+	case isTimeout(t.err):
+		return repeatOnAnotherMaster
+	case isBroken(t.err) || isInterrupted(t.err):
+		return repeatSoon
+	}
+	return giveUp
+}
+
+// insist returns the last try.
+func (g *guarded) insist(ctx context.Context) try {
+	ro := g.client.router
+	g.hold = ro.listeners.holdOf(g.key, g.token)
+	// The token may come from another process. Without a lock of this Client, nothing else starts a lookup.
+	if _, isOwn := g.client.redis.(*failover); isOwn && ro.listeners.isEmpty() {
+		ro.sentinels.awaitLookup(ctx, never)
+	}
+	last := g.send(ctx)
+	_, isInMemory := g.client.redis.(*memoryServer) // An error of the test's function reaches the caller at once.
+	if last.err == nil || isInMemory || g.repeatRule(last) == giveUp {
+		return last
+	}
+	return g.repeat(ctx, last)
+}
+
+// repeat goes on after the first try has failed.
+func (g *guarded) repeat(ctx context.Context, last try) try {
+	start := last.asked
+	patience, cancel := g.patience(ctx, start)
+	defer cancel()
+	for last.err != nil {
+		verdict := g.repeatRule(last)
+		if verdict == giveUp {
+			return last
+		}
+		isDue := (verdict == repeatSoon || g.awaitOtherMaster(patience, last)) && g.pause(patience, start)
+		if !isDue {
+			g.isCutShort = g.hold != nil && (g.hold.over.Err() != nil || g.client.open.Err() != nil)
+			if ctx.Err() != nil && !errors.Is(last.err, ctx.Err()) {
+				last.err = fmt.Errorf("%w; the last error was: %w", ctx.Err(), last.err)
+			}
+			return last
+		}
+		last = g.send(ctx)
+	}
+	return last
+}
+
+// patience returns a context that ends when no further try may begin.
+func (g *guarded) patience(ctx context.Context, start instant) (context.Context, context.CancelFunc) {
+	patience, cancel := context.WithTimeout(ctx, time.Duration(start.add(maxRepeatTime)-now()))
+	var holdEnded <-chan struct{}
+	if g.hold != nil {
+		holdEnded = g.hold.over.Done()
+	}
+	go func() {
+		select {
+		case <-patience.Done():
+		case <-holdEnded:
+		case <-g.client.open.Done():
+		}
+		cancel()
+	}()
+	return patience, cancel
+}
+
+// pause reports whether the next try is due before the patience ends.
+func (g *guarded) pause(patience context.Context, start instant) bool {
+	ro := g.client.router
+	failedAt := now()
+	for sleep(patience, min(max(minRepeatPause, time.Duration(now()-start)/10), maxErrorPause)) {
+		if ro.probes.admit(ro.addressOf(g.key), failedAt) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitOtherMaster reports whether another master takes over from a silent one. If the silent one extends the lock, the
+// read was only slow.
+func (g *guarded) awaitOtherMaster(patience context.Context, silent try) bool {
+	ro := g.client.router
+	hasMoved := func() bool {
+		return ro.addressOf(g.key) != silent.master || instant(ro.lastFailover.Load()) > silent.asked
+	}
+	hasOneAddress := ro.sentinels == nil && !ro.hasNodes()
+	if g.hold == nil || hasOneAddress {
+		return hasMoved()
+	}
+	silentAt := now()
+	g.hold.wake()
+	for !hasMoved() {
+		if instant(g.hold.extended.Load()) >= silentAt || !sleep(patience, minRepeatPause) {
+			return hasMoved()
+		}
+	}
+	return true
+}
+
+// sleep reports whether the whole time has passed before the end of ctx.
+func sleep(ctx context.Context, length time.Duration) bool {
+	select {
+	case <-time.After(length):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// send makes one try.
+func (g *guarded) send(ctx context.Context) try {
+	ro := g.client.router
+	token := &watchedToken{number: g.token}
+	cmd := redis.NewCmd(ctx, append([]any{g.name, g.key, token}, g.words...)...)
+	cmd.SetFirstKeyPos(1)
+	cmd.SetStepCount(1) // Otherwise, a cluster client first sends COMMAND to any node, which may be frozen.
+	if g.isCommit() && g.hold != nil {
+		g.hold.commits.Add(1)
+		defer g.hold.commits.Add(-1)
+	}
+	asked := ro.now()
+	t := ro.awaitGuardTurn(ctx, g.key)
+	defer t.end()
+	// If the reply is lost, the server may have run the command, so go-redis must not repeat the command.
+	err := g.client.redis.Process(ctx, once{cmd})
+	isTokenRead := !token.withdraw()
+	if isTokenRead {
+		cmd.Args()[2] = g.token
+	}
+	t.record(lockReply{replied: ro.now(), err: err})
+	master := t.queue.name.subject
+	if err == nil || err == redis.Nil {
+		ro.probes.recordSuccess(master)
+	}
+	if ctx.Err() == nil {
+		ro.handleFailure(g.key, err)
+	}
+	// A try can also read the token for a node that redirects it, and then get no connection to the master.
+	isDelivered := isTokenRead && !lacksConnection(err) && !isOfArguments(err)
+	return try{cmd: cmd, err: err, asked: asked, master: master, isDelivered: isDelivered}
+}
+
+// explain returns the error of a call whose last try has failed.
+func (g *guarded) explain(ctx context.Context, err error) error {
+	if errors.Is(context.Cause(ctx), ErrLost) || code(err) == "STALE" || g.isCutShort {
+		return fmt.Errorf("%w: %w", ErrLost, err)
+	}
+	if redis.HasErrorPrefix(err, "unknown command") {
+		return explain(err)
+	}
+	return err
+}
+
+// addressOf returns the address of the master of a key, as far as the user's client shows it.
+func (ro *router) addressOf(key string) string {
+	name, _ := ro.queueFor(ofGuards, key)
+	return name.subject
+}
+
+// mayBeOutage reports whether a command that was not sent can succeed later. Before the first reply, a refused
+// connection means a wrong address.
+func (ro *router) mayBeOutage(err error) bool {
+	if !isTemporary(err) || isOfArguments(err) {
+		return false
+	}
+	return ro.reached() || ro.probes.hasSuccess() || isRefusal(err)
+}
+
+// awaitGuardTurn keeps a guarded command out of the pool while its queue moves, because go-redis would end it after
+// PoolTimeout. If the queue stands still, the command goes ahead, and the user's timeouts decide.
+func (ro *router) awaitGuardTurn(ctx context.Context, key string) *turn {
+	name, width := ro.queueFor(ofGuards, key)
+	t := ro.queues.join(name, width, atOnce, maxSilence)
+	for left := maxSilence; left > 0; {
+		select {
+		case <-t.begun:
+			return t
+		case <-ctx.Done():
+			return t
+		case <-time.After(left):
+			moved, _ := t.progress()
+			left = time.Duration(moved.add(maxSilence) - ro.now())
+		}
+	}
+	return t
+}

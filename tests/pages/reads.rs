@@ -1,0 +1,30 @@
+//! Each package repeats a guarded read, so its list of reads must be the module's.
+
+use super::ROOT;
+use std::fs;
+use std::path::Path;
+
+/// Each file, and the marks before and after its list.
+const LISTS: [(&str, &str, &str); 2] = [
+    ("clients/go/reads.go", "Fields(`", "`"),
+    ("clients/python/src/redislock/_lock/_reads.py", r#"= """"#, r#"""""#),
+];
+
+/// Returns the words of a source file between two marks.
+fn list_in(path: &str, start: &str, end: &str) -> Vec<String> {
+    let text = fs::read_to_string(Path::new(ROOT).join(path)).expect("a source file");
+    let (_, rest) = text.split_once(start).expect("the start of the list");
+    let (list, _) = rest.split_once(end).expect("the end of the list");
+    let words = list.split(|it: char| !it.is_alphanumeric() && it != '_');
+    words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+#[test]
+fn each_package_has_the_reads_of_the_module() {
+    let mut expected = list_in("src/commands/plain.rs", "READS: &[&str] = &[", "]");
+    expected.push("memory".to_owned());
+    expected.sort();
+    for (path, start, end) in LISTS {
+        assert_eq!(list_in(path, start, end), expected, "{path}");
+    }
+}
