@@ -78,6 +78,19 @@ def test_loss_hides_no_unconfirmed_commit(scene: Scene) -> None:
     assert call.outcome.startswith("unconfirmed")
 
 
+@pytest.mark.setups("single")
+def test_release_reports_an_unconfirmed_commit_before_a_loss(scene: Scene) -> None:
+    """A release in `finally` replaces the error that is under way."""
+    proxy = scene.setup.reroute()
+    worker = scene.worker()
+    acquire(worker)
+    proxy.lose_replies(COMMIT, 1)
+    send(worker, "commit INCR {k}count", "unconfirmed")
+    scene.server.call("DEL", "k")
+    send(worker, "commit INCR {k}count", "lost")
+    release(worker, "unconfirmed")
+
+
 @pytest.mark.setups("sentinel")  # With confirmed grants, a release takes the least busy of several connections.
 def test_commit_lets_extensions_pass_but_not_its_release(scene: Scene) -> None:
     assert isinstance(scene.setup, Sentinel)

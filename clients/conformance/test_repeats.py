@@ -14,6 +14,7 @@ GUARD = rb"LOCK\.GUARD"
 NOT_RUN = "LOADING", "MASTERDOWN", "QUARANTINE", "READONLY", "TRYAGAIN"
 FOR_EVER = 1_000_000
 MAX_REPEAT_TIME_S = 15
+MAX_BREAKS = 5
 HOLDERS = 40
 OPENINGS_A_SECOND = 60  # for guards, extensions and the subscription together
 
@@ -53,6 +54,10 @@ def test_only_a_read_is_repeated_if_it_may_have_run(scene: Scene) -> None:
     refusals.begin("CLUSTERDOWN The cluster is down", 1)
     send(worker, "guard GET {k}count", "ok")
     assert scene.server.call("GET", "{k}count") == "1"
+    before = refusals.seen
+    proxy.lose_replies(GUARD, FOR_EVER)
+    send(worker, "guard GET {k}count", "error")
+    assert refusals.seen - before == 1 + MAX_BREAKS
 
 
 @pytest.mark.setups("sentinel", "single", "cluster")

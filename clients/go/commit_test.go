@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"sync/atomic"
 	"testing"
@@ -49,6 +50,10 @@ func TestACommitReturnsItsReplies(t *testing.T) {
 	}
 }
 
+type badValue struct{}
+
+func (badValue) MarshalBinary() ([]byte, error) { return nil, errors.New("no number") }
+
 func TestBadCommandsRunNothing(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
@@ -56,7 +61,8 @@ func TestBadCommandsRunNothing(t *testing.T) {
 	for _, locks := range []*redislock.Client{redislock.New(s.Client), memory.Client} {
 		mutex := closing(t, locks).Mutex("k")
 		ctx := lock(t, t.Context(), mutex)
-		for _, commands := range [][][]any{nil, {{"INCR", "count"}, {}}, {{"INCR", "count"}, {"SET", "a", struct{}{}}}} {
+		for _, commands := range [][][]any{nil, {{"INCR", "count"}, {}}, {{"INCR", "count"}, {"SET", "a", struct{}{}}},
+			{{"INCR", "count"}, {"SET", "a", badValue{}}}} {
 			_, err := locks.Commit(ctx, "k", mutex.Token(), commands)
 			if err == nil || errors.Is(err, redislock.ErrUnconfirmed) || errors.As(err, new(*redislock.HaltedError)) {
 				t.Error(commands, err)
@@ -130,6 +136,56 @@ func TestACommitRunsOnceBehindAHookThatReturnsEarly(t *testing.T) {
 	if sendLate() == nil || s.Get(t.Context(), "count").Val() != "1" {
 		t.Error("the first try has run too")
 	}
+}
+
+func TestAnErrorOfAHookFailsACommitAtOnce(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
+	tries := 0
+	var refusal error
+	client.AddHook(commitHook{send: func(_ context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
+		tries++
+		t.Log(cmd.String()) // as a trace does
+		return refusal
+	}})
+	locks := closing(t, redislock.New(client))
+	mutex := locks.Mutex("k")
+	ctx := lock(t, t.Context(), mutex)
+	for _, refusal = range []error{errors.New("the circuit is open"), context.Canceled, redis.ErrPoolTimeout} {
+		tries = 0
+		if _, err := locks.Commit(ctx, "k", mutex.Token(), increment); err != refusal || tries != 1 {
+			t.Error(tries, err)
+		}
+	}
+}
+
+func TestAGuardAfterTheReleaseWaitsForNoServer(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	locks := closing(t, redislock.New(s.Client))
+	mutex := locks.Mutex("k")
+	lock(t, t.Context(), mutex)
+	token := mutex.Token()
+	check(t, mutex.Unlock())
+	s.kill()
+	expectKind(t, locks.Guard(t.Context(), "k", token, "GET", "a").Err(), redislock.ErrLost)
+}
+
+func TestAGuardThatTimesOutKeepsTheTypeOfItsError(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address, ContextTimeoutEnabled: true}))
+	locks := closing(t, redislock.New(client))
+	mutex := locks.Mutex("k")
+	work := lock(t, t.Context(), mutex)
+	check(t, s.Do(work, "CLIENT", "PAUSE", 30_000, "WRITE").Err())
+	ctx, cancel := context.WithTimeout(work, 100*time.Millisecond)
+	defer cancel()
+	if err := locks.Guard(ctx, "k", mutex.Token(), "GET", "a").Err(); !os.IsTimeout(err) {
+		t.Error(err)
+	}
+	check(t, s.Do(work, "CLIENT", "UNPAUSE").Err())
 }
 
 func TestACommitInMemory(t *testing.T) {

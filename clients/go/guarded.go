@@ -15,6 +15,8 @@ const (
 	maxRepeatTime = 15 * time.Second
 	// minRepeatPause is the pause before a repeat. It grows with the time since the call.
 	minRepeatPause = 100 * time.Millisecond
+	// maxBreaks limits the repeats of a read. A reply that is too large for the server's buffer breaks each connection.
+	maxBreaks = 5
 )
 
 // After these errors, the command has not run. go-redis gives up after a few redirections.
@@ -23,16 +25,19 @@ var notRun = []string{"ASK", "LOADING", "MASTERDOWN", "MOVED", "QUARANTINE", "RE
 // guarded is one call of Guard or Commit.
 type guarded struct {
 	client *Client
-	name   string
+	verb   string
 	key    string
 	token  int64
 	words  []any  // those after the token
 	hold   *lease // nil if the token is not that of a lock which this Client holds
 
+	breaks     int  // how many tries have been sent on a connection that then broke
 	isCutShort bool // the end of the hold has ended the repeats
 }
 
-func (g *guarded) isCommit() bool { return g.name == "LOCK.COMMIT" }
+func (g *guarded) isCommit() bool { return g.verb == "LOCK.COMMIT" }
+
+func (g *guarded) name() holdName { return holdName{g.key, g.token} }
 
 // try is the outcome of sending a guarded command once.
 type try struct {
@@ -62,7 +67,9 @@ const (
 // repeatRule decides what follows a try that has failed. clients/DESIGN.md has this rule as a table.
 func (g *guarded) repeatRule(t try) verdict {
 	switch {
-	case !t.isDelivered && g.client.router.mayBeOutage(t.err):
+	case t.err == redis.ErrPoolTimeout: // The pool is either busy, or waits for a silent master.
+		return repeatOnAnotherMaster
+	case !t.isDelivered && g.client.router.failsToConnect(t.err):
 		return repeatSoon
 	case slices.Contains(notRun, code(t.err)):
 		return repeatSoon
@@ -70,7 +77,7 @@ func (g *guarded) repeatRule(t try) verdict {
 		return giveUp
 	case isTimeout(t.err):
 		return repeatOnAnotherMaster
-	case isBroken(t.err) || isInterrupted(t.err):
+	case isInterrupted(t.err), isBroken(t.err) && g.breaks <= maxBreaks:
 		return repeatSoon
 	}
 	return giveUp
@@ -79,7 +86,7 @@ func (g *guarded) repeatRule(t try) verdict {
 // insist returns the last try.
 func (g *guarded) insist(ctx context.Context) try {
 	ro := g.client.router
-	g.hold = ro.listeners.holdOf(g.key, g.token)
+	g.hold = ro.listeners.holdOf(g.name())
 	// The token may come from another process. Without a lock of this Client, nothing else starts a lookup.
 	if _, isOwn := g.client.redis.(*failover); isOwn && ro.listeners.isEmpty() {
 		ro.sentinels.awaitLookup(ctx, never)
@@ -99,13 +106,13 @@ func (g *guarded) repeat(ctx context.Context, last try) try {
 	defer cancel()
 	for last.err != nil {
 		verdict := g.repeatRule(last)
-		if verdict == giveUp {
+		if verdict == giveUp || ctx.Err() != nil {
 			return last
 		}
-		isDue := (verdict == repeatSoon || g.awaitOtherMaster(patience, last)) && g.pause(patience, start)
-		if !isDue {
-			g.isCutShort = g.hold != nil && (g.hold.over.Err() != nil || g.client.open.Err() != nil)
-			if ctx.Err() != nil && !errors.Is(last.err, ctx.Err()) {
+		isDue := !g.hasHoldEnded() && (verdict == repeatSoon || g.awaitOtherMaster(patience, last))
+		if !isDue || !g.pause(patience, start) {
+			g.isCutShort = g.hasHoldEnded()
+			if verdict == repeatSoon && ctx.Err() != nil { // A timeout keeps its type.
 				last.err = fmt.Errorf("%w; the last error was: %w", ctx.Err(), last.err)
 			}
 			return last
@@ -113,6 +120,19 @@ func (g *guarded) repeat(ctx context.Context, last try) try {
 		last = g.send(ctx)
 	}
 	return last
+}
+
+func (g *guarded) recordUnconfirmed(isUnconfirmed bool) {
+	if g.hold != nil {
+		g.hold.isUnconfirmed.Store(isUnconfirmed)
+	}
+}
+
+func (g *guarded) hasHoldEnded() bool {
+	if g.hold == nil {
+		return g.client.router.listeners.hasEnded(g.name())
+	}
+	return g.hold.over.Err() != nil || g.client.open.Err() != nil
 }
 
 // patience returns a context that ends when no further try may begin.
@@ -180,7 +200,7 @@ func sleep(ctx context.Context, length time.Duration) bool {
 func (g *guarded) send(ctx context.Context) try {
 	ro := g.client.router
 	token := &watchedToken{number: g.token}
-	cmd := redis.NewCmd(ctx, append([]any{g.name, g.key, token}, g.words...)...)
+	cmd := redis.NewCmd(ctx, append([]any{g.verb, g.key, token}, g.words...)...)
 	cmd.SetFirstKeyPos(1)
 	cmd.SetStepCount(1) // Otherwise, a cluster client first sends COMMAND to any node, which may be frozen.
 	if g.isCommit() && g.hold != nil {
@@ -192,8 +212,8 @@ func (g *guarded) send(ctx context.Context) try {
 	defer t.end()
 	// If the reply is lost, the server may have run the command, so go-redis must not repeat the command.
 	err := g.client.redis.Process(ctx, once{cmd})
-	isTokenRead := !token.withdraw()
-	if isTokenRead {
+	use := token.withdraw()
+	if use == tokenIsWritten {
 		cmd.Args()[2] = g.token
 	}
 	t.record(lockReply{replied: ro.now(), err: err})
@@ -204,8 +224,10 @@ func (g *guarded) send(ctx context.Context) try {
 	if ctx.Err() == nil {
 		ro.handleFailure(g.key, err)
 	}
-	// A try can also read the token for a node that redirects it, and then get no connection to the master.
-	isDelivered := isTokenRead && !lacksConnection(err) && !isOfArguments(err)
+	isDelivered := use.mayHaveLeft(err)
+	if isDelivered && isBroken(err) {
+		g.breaks++
+	}
 	return try{cmd: cmd, err: err, asked: asked, master: master, isDelivered: isDelivered}
 }
 
@@ -226,13 +248,13 @@ func (ro *router) addressOf(key string) string {
 	return name.subject
 }
 
-// mayBeOutage reports whether a command that was not sent can succeed later. Before the first reply, a refused
-// connection means a wrong address.
-func (ro *router) mayBeOutage(err error) bool {
-	if !isTemporary(err) || isOfArguments(err) {
-		return false
+// failsToConnect reports whether the server has kept a command from being sent, and not a hook or a Limiter. Before the first
+// reply, a refused connection means a wrong address.
+func (ro *router) failsToConnect(err error) bool {
+	if isRefusal(err) {
+		return isTemporary(err)
 	}
-	return ro.reached() || ro.probes.hasSuccess() || isRefusal(err)
+	return (isBroken(err) || isTimeout(err)) && (ro.reached() || ro.probes.hasSuccess())
 }
 
 // awaitGuardTurn keeps a guarded command out of the pool while its queue moves, because go-redis would end it after

@@ -5,12 +5,17 @@ import (
 	"sync"
 )
 
+// maxEndedHolds is how many holds are remembered after their end, so that a late guard waits for no server.
+const maxEndedHolds = 1024
+
 // listeners has the requests that a message wakes. A message names only the owner, and an owner has at most one request
 // that waits: see [owner.admit].
 type listeners struct {
-	mu      sync.Mutex
-	byOwner map[string][]*request
-	holds   map[holdName]*lease // those of the granted requests
+	mu         sync.Mutex
+	byOwner    map[string][]*request
+	holds      map[holdName]*lease     // those of the granted requests
+	ended      [maxEndedHolds]holdName // a ring
+	endedCount uint
 }
 
 // holdName is how the caller of Guard or Commit names a hold. Two keys can have the same token.
@@ -32,10 +37,17 @@ func (ls *listeners) addHold(l *lease) {
 }
 
 // holdOf returns nil after the release or the loss, and for a lock of another Client.
-func (ls *listeners) holdOf(key string, token int64) *lease {
+func (ls *listeners) holdOf(name holdName) *lease {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.holds[holdName{key, token}]
+	return ls.holds[name]
+}
+
+// hasEnded tells a recent hold of this Client from a hold of another process.
+func (ls *listeners) hasEnded(name holdName) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return slices.Contains(ls.ended[:], name)
 }
 
 func (ls *listeners) add(r *request) {
@@ -49,7 +61,10 @@ func (ls *listeners) remove(r *request) {
 	defer ls.mu.Unlock()
 	if l := r.granted.Load(); l != nil {
 		for _, key := range l.keys {
-			delete(ls.holds, holdName{key, l.grant.number})
+			name := holdName{key, l.grant.number}
+			delete(ls.holds, name)
+			ls.ended[ls.endedCount%maxEndedHolds] = name
+			ls.endedCount++
 		}
 	}
 	rest := slices.DeleteFunc(ls.byOwner[r.owner.name], func(other *request) bool { return other == r })

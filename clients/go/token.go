@@ -6,35 +6,55 @@ import (
 	"sync/atomic"
 )
 
+// tokenUse is what go-redis and its hooks have done with the token of a command.
+type tokenUse int32
+
 const (
-	tokenIsUnread int32 = iota
-	tokenIsRead
+	tokenIsUnread  tokenUse = iota
+	tokenIsPrinted          // by a hook, probably for a trace
+	tokenIsWritten
 	tokenIsWithdrawn
 )
+
+// mayHaveLeft reports whether a server may have got the command that has ended with this error.
+func (u tokenUse) mayHaveLeft(err error) bool {
+	// go-redis can also write the token for a node that redirects, and then get no connection to the master.
+	if u == tokenIsUnread || lacksConnection(err) || isOfArguments(err) {
+		return false
+	}
+	// A hook could have sent the printed token in a command of its own. The error then comes from a connection.
+	isOfConnection := isBroken(err) || isRefusal(err) || (isTimeout(err) && !isCancellation(err))
+	return u == tokenIsWritten || isOfConnection
+}
 
 // watchedToken is an argument that notices when go-redis writes it. The errors of go-redis do not show whether a
 // connection has failed before or after its command. But no server can have a token that nobody has read.
 type watchedToken struct {
 	number int64
-	state  atomic.Int32
+	use    atomic.Int32
 }
 
-// String implements [fmt.Stringer]. It counts as a read, because a hook could send the text.
+func (t *watchedToken) change(from, to tokenUse) bool {
+	return t.use.CompareAndSwap(int32(from), int32(to))
+}
+
+// String implements [fmt.Stringer], for hooks.
 func (t *watchedToken) String() string {
-	t.state.CompareAndSwap(tokenIsUnread, tokenIsRead)
+	t.change(tokenIsUnread, tokenIsPrinted)
 	return strconv.FormatInt(t.number, 10)
 }
+
+// MarshalJSON lets a hook log the token as a number.
+func (t *watchedToken) MarshalJSON() ([]byte, error) { return []byte(t.String()), nil }
 
 // MarshalBinary implements [encoding.BinaryMarshaler].
 func (t *watchedToken) MarshalBinary() ([]byte, error) {
 	text := t.String()
-	if t.state.Load() == tokenIsWithdrawn {
+	if !t.change(tokenIsPrinted, tokenIsWritten) && tokenUse(t.use.Load()) == tokenIsWithdrawn {
 		return nil, errors.New("redislock: the command was withdrawn")
 	}
 	return []byte(text), nil
 }
 
-// withdraw reports whether the token is unread. It then stays unsent, even if a hook has returned before go-redis.
-func (t *watchedToken) withdraw() bool {
-	return t.state.CompareAndSwap(tokenIsUnread, tokenIsWithdrawn)
-}
+// withdraw returns the use so far. A command that is not written stays so, even if a hook has returned before go-redis.
+func (t *watchedToken) withdraw() tokenUse { return tokenUse(t.use.Swap(int32(tokenIsWithdrawn))) }

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 import redis.asyncio
-from conftest import LONG
+from conftest import LONG, Run
 from proxy import Refusals
 from servers import Server, eventually
 from setups import HOST, Sentinel, Single
@@ -83,6 +83,68 @@ async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Sing
     await locks.close()
 
 
+@pytest.mark.parametrize("way", ["shield", "cleanup", "guard in cleanup", "release by hand"])
+async def test_a_loss_hides_no_unconfirmed_commit(setup: Single, way: str) -> None:
+    proxy = setup.proxy()
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
+
+    async def in_block() -> None:
+        async with locks.lock("k") as hold:
+            if way == "shield":
+                proxy.slow_after, proxy.delay_s = rb"LOCK\.COMMIT", 30
+                asyncio.get_running_loop().call_later(0.5, setup.server.call, "DEL", "k")
+                await asyncio.shield(hold.commit(("INCR", "count")))
+            try:
+                proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+                await hold.commit(("INCR", "count"))
+            finally:
+                await asyncio.sleep(0.5)  # The subscription begins.
+                setup.server.call("DEL", "k")
+                await (asyncio.sleep(30) if way == "cleanup" else hold.guard("GET", "count"))
+
+    async def by_hand() -> None:
+        hold = await locks.acquire("k")
+        try:
+            proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+            await hold.commit(("INCR", "count"))
+        finally:
+            setup.server.call("DEL", "k")
+            await hold.release()
+
+    with pytest.raises(Unconfirmed):
+        await (by_hand() if way == "release by hand" else in_block())
+    await locks.close()
+
+
+def test_a_loss_is_reported_again_after_a_later_success() -> None:
+    locks = MemoryLocks(guard_reply=Mock(side_effect=[redis.ConnectionError(), b"1"]))
+    hold = locks.acquire("k")
+    with pytest.raises(Unconfirmed):
+        hold.commit(("INCR", "a"))
+    hold.guard("GET", "a")
+    locks.lose("k")
+    with pytest.raises(LockLost):
+        hold.release()
+
+
+def test_a_signal_handler_ends_a_read(run: Run) -> None:
+    """The library turns the handler's OSError into a ConnectionError."""
+    program = run("""
+        def stop(*_):
+            raise InterruptedError
+        signal.signal(signal.SIGUSR1, stop)
+        hold = locks.acquire("k")
+        hold.guard("GET", "a")
+        client.client_pause(2000, all=False)
+        threading.Timer(0.3, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+        try:
+            print(hold.guard("GET", "a"))
+        except (InterruptedError, redis.ConnectionError):
+            print("ended")
+        """)
+    program.read("ended")
+
+
 async def test_a_cancellation_ends_the_repeats(setup: Single) -> None:
     proxy = setup.proxy()
     proxy.rewrite = refusals = Refusals(b"LOCK.GUARD")
@@ -99,7 +161,7 @@ async def test_a_cancellation_ends_the_repeats(setup: Single) -> None:
 
 
 async def test_in_memory() -> None:
-    reply = Mock(side_effect=[1, b"OK", 2, redis.ResponseError("WRONGTYPE"), redis.ConnectionError("once")])
+    reply = Mock(side_effect=[1, b"OK", 2, redis.ResponseError("WRONGTYPE"), redis.ConnectionError("once"), KeyError()])
     locks = AsyncMemoryLocks(guard_reply=reply)
     hold = await locks.acquire("k")
     assert await hold.commit(("INCR", "a"), ("SET", "b", 1), replicas=2) == [1, b"OK"]
@@ -107,7 +169,9 @@ async def test_in_memory() -> None:
         await hold.commit(("INCR", "a"), ("INCR", "b"), ("INCR", "c"))
     with pytest.raises(redis.ConnectionError, match="once"):
         await hold.guard("GET", "a")
+    with pytest.raises(KeyError):
+        await hold.commit(("GET", "b"))
     locks.lose("k")
     with pytest.raises(LockLost):
         await hold.commit(("INCR", "c"))
-    assert locks.writes == [["INCR", "a"], ["SET", "b", "1"], ["INCR", "a"], ["INCR", "b"], ["GET", "a"]]
+    assert locks.writes == [["INCR", "a"], ["SET", "b", "1"], ["INCR", "a"], ["INCR", "b"], ["GET", "a"], ["GET", "b"]]

@@ -28,6 +28,7 @@ from ._steps import Steps, check, send, wait_lost
 
 MAX_REPEAT_TIME = 15.0  # from the call to the start of its last try
 MIN_REPEAT_PAUSE = 0.1
+MAX_BREAKS = 5  # A reply that is too large for the server's buffer breaks each connection.
 LARGE = 16384  # Sending more bytes can block.
 NUMBER_SIZE = 8  # the bytes that a number in a command is taken to have
 
@@ -78,10 +79,8 @@ def guard(request: Request, command: Sequence[Word]) -> Steps[Any]:
     return _result(request, call)
 
 
-def commit(
-    request: Request, commands: Sequence[Sequence[Word]], replicas: int | None, enclosing: Sequence[Request] = ()
-) -> Steps[list[Any]]:
-    """Sends commands with LOCK.COMMIT, and returns their replies. The loss of an `enclosing` lock can cancel it."""
+def commit(request: Request, commands: Sequence[Sequence[Word]], replicas: int | None) -> Steps[list[Any]]:
+    """Sends commands with LOCK.COMMIT, and returns their replies."""
     if not commands or not all(isinstance(command, list | tuple) and command for command in commands):
         raise TypeError('commit takes one tuple for each command, such as ("SET", "key", 1)')
     words: list[Word] = ["LOCK.COMMIT", request.keys[0], request.lease.token]
@@ -89,11 +88,13 @@ def commit(
         words += ["REPLICAS", replicas]
     for command in commands:
         words += [len(command), *command]
-    call = yield from _insist(request, _CommitTry, words, enclosing)
+    call = yield from _insist(request, _CommitTry, words)
     error = call.error
     if error and code(error) == "HALTED":
+        request.is_unconfirmed = False
         raise Halted(str(error)) from error
     if error and _may_have_run(call, error):
+        request.is_unconfirmed = True
         raise Unconfirmed(f"the commit under {request.label} may have run: {describe(error)}") from error
     if error and lacks_module(error):
         raise LockError(NO_COMMIT) from error
@@ -105,7 +106,9 @@ def _result(request: Request, call: Call) -> Any:
         if code(call.error) == "STALE":
             request.lease.lose(GONE)
         check(request)
-    return call.result()
+        raise call.error
+    request.is_unconfirmed = False
+    return call.reply
 
 
 def _may_have_run(call: Call, error: Exception) -> bool:
@@ -114,7 +117,7 @@ def _may_have_run(call: Call, error: Exception) -> bool:
     return not code(error) or code(error) in _INTERRUPTED or str(error).startswith("internal error")
 
 
-def _repeat_rule(call: _Try, error: Exception) -> Literal["repeat", "repeat on another master", "fail"]:
+def _repeat_rule(call: _Try, error: Exception, breaks: int) -> Literal["repeat", "repeat on another master", "fail"]:
     """Decides what follows a try that has failed. clients/DESIGN.md has this rule as a table."""
     if not call.is_delivered:
         return "repeat" if is_temporary(error, reached=True) else "fail"
@@ -124,22 +127,25 @@ def _repeat_rule(call: _Try, error: Exception) -> Literal["repeat", "repeat on a
         return "fail"
     if is_timeout(error):
         return "repeat on another master"
-    return "repeat" if is_broken(error) or code(error) in _INTERRUPTED else "fail"
+    if is_broken(error) and breaks <= MAX_BREAKS:
+        return "repeat"
+    return "repeat" if code(error) in _INTERRUPTED else "fail"
 
 
-def _insist(
-    request: Request, kind: type[_Try], words: Sequence[Word], enclosing: Sequence[Request] = ()
-) -> Steps[Call]:
+def _insist(request: Request, kind: type[_Try], words: Sequence[Word]) -> Steps[Call]:
     """Returns the outcome of the last try."""
     check(request)
     end = now() + MAX_REPEAT_TIME
     start_by = math.inf  # The first try may wait for a backlog, or for a connection that opens slowly.
+    breaks = 0
     while True:
         call = kind(request, words, start_by)
-        outcome = yield from _send(request, call, enclosing)
+        outcome = yield from _send(request, call)
         if not outcome.error or not request.runtime.router.has_outages:
             return outcome
-        verdict = _repeat_rule(call, outcome.error)
+        if call.is_delivered and is_broken(outcome.error):
+            breaks += 1
+        verdict = _repeat_rule(call, outcome.error, breaks)
         if verdict == "fail":
             return outcome
         if verdict == "repeat on another master":
@@ -151,7 +157,7 @@ def _insist(
         start_by = end
 
 
-def _send(request: Request, call: _Try, enclosing: Sequence[Request]) -> Steps[Call]:
+def _send(request: Request, call: _Try) -> Steps[Call]:
     size = sum(len(word) if isinstance(word, str | bytes | memoryview) else NUMBER_SIZE for word in call.words)
     if not isinstance(call, _CommitTry):
         return (yield from send(request, call, direct=size < LARGE))
@@ -159,10 +165,8 @@ def _send(request: Request, call: _Try, enclosing: Sequence[Request]) -> Steps[C
         request.commits.add(call)
         check(request)  # This comes second, so that a release in another thread either waits or is seen.
         return (yield from send(request, call, direct=size < LARGE))
-    except GeneratorExit:
-        for outer in request, *enclosing:
-            if call.is_delivered and outer.lease.loss:
-                outer.has_cut_commit = True
+    except GeneratorExit:  # The caller was cancelled or interrupted.
+        request.is_unconfirmed |= call.is_delivered
         raise
     finally:
         request.commits.discard(call)

@@ -11,11 +11,12 @@ After an exception or a cancellation, the driver closes the generator. So a `fin
 
 import logging
 import math
+import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import Literal, TypeVar
 
-from .._errors import Halted, LockLost, Unconfirmed
+from .._errors import Halted, LockError, LockLost, Unconfirmed
 from .._native import in_own_thread
 from .._net._blockers import BlockedCall
 from .._net._call import Call, nap
@@ -102,8 +103,15 @@ def release(request: Request, error: BaseException | None = None) -> Steps[None]
             yield end - now()
     finally:
         _exit_hooks.unwatch(request)
-    if request.is_granted and request.lease.loss and _loss_replaces(error):
-        raise lost(request) from error
+    if request.is_granted and request.lease.loss and _loss_replaces(request, error):
+        raise loss_at_end(request) from error
+
+
+def loss_at_end(request: Request) -> LockError:
+    """Returns the error for the end of a lost hold. LockLost would hide that a commit may have run."""
+    if request.has_unsettled_commit:
+        return Unconfirmed(f"a commit may have run, and {lost(request)}")
+    return lost(request)
 
 
 def _release_wait(request: Request) -> float:
@@ -115,14 +123,17 @@ def _release_wait(request: Request) -> float:
     return MAX_RELEASE_WAIT
 
 
-def _loss_replaces(error: BaseException | None) -> bool:
-    """An exit or a cancellation must reach its handler, and one LockLost is enough.
+def _loss_replaces(request: Request, error: BaseException | None) -> bool:
+    """An exit, a cancellation or the error of a commit must reach its handler, and one LockLost is enough."""
+    if isinstance(error, LockLost):
+        return request.has_unsettled_commit
+    return error is None or (isinstance(error, Exception) and not _is_of_commit(error))
 
-    The errors of a commit stay too, because LockLost would hide that its commands may have run.
-    """
-    if isinstance(error, LockLost | Unconfirmed | Halted):
-        return False
-    return error is None or isinstance(error, Exception)
+
+def _is_of_commit(error: BaseException) -> bool:
+    if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821 - The version is checked.
+        return any(map(_is_of_commit, error.exceptions))
+    return isinstance(error, Unconfirmed | Halted)
 
 
 def _send_last(request: Request, end: float) -> Steps[None]:
