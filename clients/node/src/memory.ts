@@ -1,6 +1,7 @@
 // Locks for unit tests. Only the server is replaced, so a test runs the package's own waits and leases.
 
 import type { Command, Driver, Transport } from './drivers/driver';
+import { isRefusal, textOf } from './errors';
 import { DriverLocks } from './locks';
 import type { Options } from './options';
 import { ignore, NEVER, now, Timer } from './time';
@@ -31,6 +32,7 @@ function limitOf([mode, count]: string[]): number {
 /** Replies to the commands of the package as a server would. */
 class MemoryServer implements Driver {
   readonly prefix = '';
+  readonly isInMemory = true;
   readonly watchers = new Set<() => void>();
   readonly writes: string[][] = [];
   /** In the order of their first requests. */
@@ -100,7 +102,11 @@ class MemoryServer implements Driver {
   private replyTo([name = '', ...args]: string[]): unknown {
     this.expire();
     if (name === 'ping') return 'PONG';
-    if (name === 'LOCK.GUARD') return this.guard(args);
+    if (name === 'LOCK.GUARD' || name === 'LOCK.COMMIT') {
+      const [key = '', token, ...words] = args;
+      if (!this.holderOf(key, Number(token))) throw new Error('STALE the token is not live');
+      return name === 'LOCK.GUARD' ? this.guard(words) : this.commit(words);
+    }
     // LOCK.MACQUIRE and its like begin with the number of keys.
     const keyCount = name.startsWith('LOCK.M') ? Number(args.shift()) : 1;
     const keys = args.slice(0, keyCount);
@@ -122,8 +128,25 @@ class MemoryServer implements Driver {
     return known.token ? 1 : 0;
   }
 
-  private guard([key = '', token, ...write]: string[]): unknown {
-    if (!this.holderOf(key, Number(token))) throw new Error('STALE the token is not live');
+  /** Treats the commands of a commit as guarded ones. */
+  private commit(words: string[]): unknown[] {
+    const replies: unknown[] = [];
+    let start = words[0] === 'REPLICAS' ? 2 : 0;
+    while (start < words.length) {
+      const end = start + 1 + Number(words[start]);
+      try {
+        replies.push(this.guard(words.slice(start + 1, end)));
+      } catch (cause) {
+        if (!isRefusal(cause)) throw cause;
+        const text = `HALTED at command ${replies.length + 1}, so only the commands before it have run: ${textOf(cause)}`;
+        throw new Error(text, { cause });
+      }
+      start = end;
+    }
+    return replies;
+  }
+
+  private guard(write: string[]): unknown {
     this.writes.push(write);
     // The copy keeps `writes` as it is, whatever the function does with the words.
     return this.guardReply([...write]) ?? null;
@@ -150,7 +173,7 @@ export class MemoryLocks extends DriverLocks {
     this.server = server;
   }
 
-  /** The guarded commands that were allowed, also the reads. They do not run. */
+  /** The guarded commands that were allowed, also the reads and those of commits. They do not run. */
   get writes(): string[][] {
     return this.server.writes;
   }

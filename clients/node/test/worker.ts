@@ -4,15 +4,19 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Hold, Locks, type Options } from 'redis-lock-client';
+import { HaltedError, type Hold, Locks, type Options, type Write } from 'redis-lock-client';
 import { connect, ignore, type Library, type Target } from './clients';
 
 type Fields = Partial<Record<string, string>>;
 
 const fieldsOf = (words: string[]) => Object.fromEntries(words.map((word) => word.split(/=(.*)/))) as Fields;
 const number = (text?: string) => (text === undefined ? undefined : Number(text));
-const kindOf = (error: Error) => /^(lost|taken|quarantine|deadlock|nested)/.exec(error.name.toLowerCase())?.[0];
 const keysOf = ({ key = '' }: Fields) => key.split(',');
+
+function kindOf(error: Error): string | undefined {
+  if (error instanceof HaltedError) return `halted ${error.commandNumber}`;
+  return /^(lost|taken|quarantine|deadlock|nested|unconfirmed)/.exec(error.name.toLowerCase())?.[0];
+}
 
 function optionsOf({ ttl, wait, at_least, at_most, cooldown, limit, shared, name }: Fields): Options {
   const times = { ttl: number(ttl), wait: number(wait), atLeast: number(at_least), atMost: number(at_most) };
@@ -56,6 +60,28 @@ function blockLoop(ms?: string): void {
   if (ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(ms));
 }
 
+/** Calls `guard` or `commit`, as the first word says. */
+function send(locks: Locks, key: string, token: number, [verb, ...words]: string[]): Promise<unknown> {
+  if (verb === 'guard') return locks.guard(key, token, ...(words as Write));
+  return locks.commit(key, token, words.join(' ').split(' then ').map((command) => command.split(' ') as Write));
+}
+
+async function runJob(locks: Locks, token: number, fields: Fields, say: (text: string) => void): Promise<void> {
+  const { key = '', times = '1', until, claim } = fields;
+  for (const verb of ['guard', 'commit']) {
+    const words = fields[verb]?.split(',');
+    if (!words) continue;
+    for (let done = 0; done < Number(times); done++) await send(locks, key, token, [verb, ...words]);
+    say('ran');
+  }
+  while (until && !(await locks.guard(key, token, 'EXISTS', until))) await sleep(500);
+  if (!claim) return;
+  if (await locks.guard(key, token, 'HEXISTS', '{k}winners', claim)) return say('won');
+  if (Number(await locks.guard(key, token, 'GET', '{k}stock')) <= 0) return;
+  await locks.commit(key, token, [['DECR', '{k}stock'], ['HINCRBY', '{k}winners', claim, 1]]);
+  say('won');
+}
+
 async function call(locks: Locks, fields: Fields): Promise<void> {
   const say = (text: string) => console.log(`call ${fields.id} ${Date.now()} ${text}`);
   blockLoop(fields.busy_before);
@@ -64,8 +90,12 @@ async function call(locks: Locks, fields: Fields): Promise<void> {
   const result = locks.using(keysOf(fields), { ...optionsOf(fields), signal }, async (signal, token) => {
     say(`held ${token}`);
     blockLoop(fields.busy);
-    await sleep(number(fields.work), undefined, { signal }).catch(ignore);
-    say('done');
+    try {
+      await runJob(locks, token, fields, say);
+      await sleep(number(fields.work), undefined, { signal }).catch(ignore);
+    } finally {
+      say('done');
+    }
   });
   const isCancelled = await result.then(() => false, (error) => error === signal?.reason);
   say(`result ${isCancelled ? 'cancelled' : await outcome(result)}`);
@@ -105,7 +135,7 @@ async function main(): Promise<void> {
   const { client, close } = await connect(process.argv[2] as Library, target);
   const locks = new Locks(client);
   const forWork: string[][] = [];
-  const byHand: Hold[] = [];
+  const byHand: { key: string; hold: Hold }[] = [];
   const kept: Hold[] = [];
   const input = createInterface(process.stdin);
   let staysOpen = false;
@@ -131,11 +161,17 @@ async function main(): Promise<void> {
 
   async function acquire(fields: Fields): Promise<void> {
     const request = locks.acquire(keysOf(fields), optionsOf(fields));
-    console.log('acquired', await outcome(request.then((hold) => byHand.push(hold))));
+    console.log('acquired', await outcome(request.then((hold) => byHand.push({ key: keysOf(fields)[0] ?? '', hold }))));
   }
 
   async function release(): Promise<void> {
-    console.log('released', await outcome((byHand.pop() as Hold).release()));
+    const [latest] = byHand.splice(-1);
+    if (latest) console.log('released', await outcome(latest.hold.release()));
+  }
+
+  async function sendByHand(words: string[]): Promise<void> {
+    const latest = byHand.at(-1);
+    if (latest) console.log('sent', await outcome(send(locks, latest.key, latest.hold.token, words)));
   }
 
   input.on('line', (line) => {
@@ -144,6 +180,7 @@ async function main(): Promise<void> {
     if (line === 'go') void go();
     else if (words[0] === 'acquire') void acquire(fieldsOf(words.slice(1)));
     else if (line === 'release') void release();
+    else if (words[0] === 'send') void sendByHand(words.slice(1));
     else if (words[0] === 'call') void call(locks, fieldsOf(words.slice(1)));
     else if (words[0] === 'keep') void keep(locks, fieldsOf(words.slice(1)), kept);
     else if (line === 'drop') void drop(kept.splice(0));

@@ -1,0 +1,143 @@
+// What `commit` and the repeats add in TypeScript. clients/conformance has the outcomes and the rule.
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis } from 'ioredis';
+import { HaltedError, Locks, LostError, MemoryLocks, UnconfirmedError, type Write } from 'redis-lock-client';
+import { host } from './clients';
+import { aborted, LONG, suite } from './scene';
+
+const BINARY = Buffer.from([0xff, 0, 13, 10]);
+const numbers = (length: number) => Array.from({ length }, (_, number) => String(number));
+
+/** Refuses the first command with this value, as a cluster does while a slot moves. */
+function refusingOnce(value: string): MemoryLocks {
+  let hasRefused = false;
+  const guardReply = (words: string[]) => {
+    if (hasRefused || !words.includes(value)) return 'OK';
+    hasRefused = true;
+    throw new Error('TRYAGAIN for a moment');
+  };
+  return new MemoryLocks({ guardReply });
+}
+
+suite('commits', {
+  async 'binary values'(scene) {
+    const { locks } = await scene.simple();
+    const commands: Write[] = [['SET', 'a', BINARY], ['getBuffer', 'a'], ['MGET', 'missing', 'b'], ['INCR', 'n']];
+    const replies = await locks.using('k', async (_, token) => {
+      await locks.commit('k', token, [['SET', 'b', 'é']], { replicas: 0 });
+      await assert.rejects(locks.commit('k', token, commands, { replicas: 1 }), /^\w*Error: ERR REPLICAS above 0/);
+      return locks.commit('k', token, commands);
+    });
+    assert.deepEqual(replies, ['OK', BINARY, [null, 'é'], 1]);
+  },
+
+  async 'bad commands run nothing'(scene) {
+    const { locks, redis } = await scene.simple();
+    await locks.using('k', async (_, token) => {
+      for (const commands of [[], ['SET', 'a', 1], [['SET', 'a', 1], []], [['SET', 'a', 1], ['SET', 'b', null]]]) {
+        await assert.rejects(locks.commit('k', token, commands as never), TypeError);
+      }
+    });
+    assert.equal(await redis.exists('a'), 0);
+  },
+
+  async 'a loss hides no halt'(scene) {
+    const { locks, redis } = await scene.simple();
+    const result = locks.using('k', async (signal, token) => {
+      try {
+        await locks.commit('k', token, [['SET', 'a', 'text'], ['INCR', 'a']]);
+      } finally {
+        await redis.del('k');
+      }
+    });
+    await assert.rejects(result, (error) => error instanceof HaltedError && error.commandNumber === 2);
+  },
+
+  async 'calls that nobody awaits keep their order, and come before the release'(scene) {
+    const { locks, redis } = await scene.simple();
+    const calls: Promise<unknown>[] = [];
+    await locks.using('k', (_, token) => {
+      for (const number of numbers(100)) {
+        const push: Write = ['RPUSH', 'list', number];
+        calls.push(number.endsWith('7') ? locks.commit('k', token, [push]) : locks.guard('k', token, ...push));
+      }
+    });
+    await Promise.all(calls);
+    assert.deepEqual(await redis.lrange('list', 0, -1), numbers(100));
+  },
+
+  async 'guards keep their order through a restart'(scene) {
+    const { locks, server } = await scene.simple('appendonly yes', 'appendfsync always');
+    const hold = await locks.acquire('k');
+    await server.kill();
+    await sleep(300);
+    const calls: Promise<unknown>[] = [];
+    const restart = sleep(500).then(() => server.start(server.port));
+    for (const number of numbers(100)) {
+      calls.push(hold.guard('RPUSH', 'list', number));
+      await sleep(20);
+    }
+    await Promise.all([restart, ...calls]);
+    assert.deepEqual(await server.redis.lrange('list', 0, -1), numbers(100));
+  },
+
+  async 'an abort ends the repeats'(scene) {
+    const { locks, server } = await scene.simple();
+    const cancellation = new AbortController();
+    const hold = await locks.acquire('k', { signal: cancellation.signal });
+    await server.kill();
+    await sleep(300);
+    const start = performance.now();
+    const call = locks.commit('k', hold.token, [['INCR', 'n']]);
+    cancellation.abort();
+    await assert.rejects(call, (error) => !(error instanceof UnconfirmedError));
+    await hold.release();
+    await assert.rejects(locks.guard('k', hold.token, 'GET', 'n'), LostError);
+    assert.ok(performance.now() - start < 12_000);
+  },
+});
+
+suite('commits, with one client', {
+  async keyPrefix(scene) {
+    const { port, redis } = await scene.server();
+    const client = new Redis({ host, port, keyPrefix: 'app:' });
+    scene.cleanups.push(() => client.disconnect());
+    const locks = new Locks(client, { ttl: LONG });
+    await locks.using('k', (_, token) => locks.commit('k', token, [['MSET', 'a', 'b', 'c', 'd'], ['RENAME', 'a', 'e']]));
+    assert.deepEqual((await redis.keys('*')).sort(), ['app:c', 'app:e']);
+  },
+
+  async 'a guard is not repeated after a later one for its key'() {
+    const locks = refusingOnce('first');
+    const hold = await locks.acquire('k');
+    const [first, second] = await Promise.allSettled([hold.guard('SET', 'a', 'first'), hold.guard('SET', 'a', 'second')]);
+    assert.deepEqual([first.status, second.status], ['rejected', 'fulfilled']);
+    assert.deepEqual(locks.writes.at(-1), ['SET', 'a', 'second']);
+    await hold.release();
+  },
+
+  async 'a guard is repeated after a later one for another key'() {
+    const locks = refusingOnce('first');
+    const hold = await locks.acquire('k');
+    await Promise.all([hold.guard('SET', 'a', 'first'), hold.guard('SET', 'b', 'second')]);
+    await hold.release();
+  },
+
+  async 'in memory'() {
+    const guardReply = ([name]: string[]) => {
+      if (name === 'LPOP') throw new Error('WRONGTYPE not a list');
+      if (name === 'TTL') throw new Error('the connection has closed');
+      return name === 'INCR' ? 1 : undefined;
+    };
+    const locks = new MemoryLocks({ guardReply });
+    const { token, signal } = await locks.acquire('k');
+    assert.deepEqual(await locks.commit('k', token, [['INCR', 'a'], ['GET', 'b']], { replicas: 2 }), [1, null]);
+    await assert.rejects(locks.commit('k', token, [['LPOP', 'a'], ['INCR', 'b']]), HaltedError);
+    await assert.rejects(locks.guard('k', token, 'TTL', 'a'), /has closed/);
+    locks.lose('k');
+    await aborted(signal);
+    await assert.rejects(locks.commit('k', token, [['INCR', 'c']]), LostError);
+    assert.deepEqual(locks.writes, [['INCR', 'a'], ['GET', 'b'], ['LPOP', 'a'], ['TTL', 'a']]);
+  },
+}, ['ioredis']);
