@@ -44,7 +44,14 @@ final class AsyncWork<T extends @Nullable Object> {
     }
 
     private void fail(Throwable closeError, @Nullable Throwable workError) {
-        if (workError != null) closeError.addSuppressed(unwrap(workError));
+        Throwable ofWork = workError == null ? null : unwrap(workError);
+        // A loss would hide that the commands of a commit may have run.
+        if (ofWork instanceof UnconfirmedException || ofWork instanceof HaltedException) {
+            ofWork.addSuppressed(closeError);
+            result.completeExceptionally(ofWork);
+            return;
+        }
+        if (ofWork != null) closeError.addSuppressed(ofWork);
         result.completeExceptionally(closeError);
     }
 

@@ -58,6 +58,11 @@ final class ClientTopology implements Topology {
         return "";
     }
 
+    @Override
+    public boolean hasOneAddress() {
+        return addresses.isEmpty();
+    }
+
     /** Asks the sentinels only after a first reply, because Lettuce would log a dead server as a dead sentinel. */
     @Override
     public void onReply(int slot, String address, boolean wasMoved) {

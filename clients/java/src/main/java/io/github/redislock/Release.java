@@ -15,6 +15,10 @@ final class Release {
     private double keepUntil;
     /** Whether a failure is in the log already, or does not matter because the lock is lost. */
     private boolean isQuiet;
+    /** The commits that are under way. On another connection, the release would overtake them. */
+    private int commits;
+
+    private @Nullable Runnable afterCommits;
 
     Release(Lease lease, Request request) {
         this.lease = lease;
@@ -42,7 +46,22 @@ final class Release {
         return done;
     }
 
+    void onCommitStart() {
+        commits++;
+    }
+
+    void onCommitEnd() {
+        commits--;
+        if (commits > 0 || afterCommits == null) return;
+        request.router.loop.run(afterCommits);
+        afterCommits = null;
+    }
+
     void send(boolean isLost) {
+        if (commits > 0) {
+            afterCommits = () -> send(isLost);
+            return;
+        }
         boolean keeps = keptMs() > 0;
         // The first lease covers atLeast, so the server may keep a lost lock. And RELEASE would end a cooldown.
         if (isLost && (keeps || request.options.cooldownMs > 0)) {

@@ -65,6 +65,11 @@ final class Router {
         return addressMayBeRight && !isClosed();
     }
 
+    /** Whether the package cannot see a change of master. */
+    boolean hasOneAddress() {
+        return topology.hasOneAddress();
+    }
+
     /** Whether any master has replied to a command. */
     boolean hasReplied() {
         return hasReplied;
@@ -106,7 +111,7 @@ final class Router {
     /** Finds the master, sends a command, and follows the redirections of a cluster. */
     void call(int slot, Master.Lane lane, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Reply.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED).unsent()));
             return;
         }
         topology.prepare(lane, found -> {
@@ -153,7 +158,7 @@ final class Router {
     private void follow(
             int slot, Master.Lane lane, String address, int hops, boolean asking, Sender sender, Consumer<Reply> then) {
         if (isClosed) {
-            loop.run(() -> then.accept(Reply.failure(CLOSED)));
+            loop.run(() -> then.accept(Reply.failure(CLOSED).unsent()));
             return;
         }
         sender.send(masterAt(address), asking, reply -> {

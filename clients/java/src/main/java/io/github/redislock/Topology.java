@@ -18,6 +18,11 @@ interface Topology {
     /** A master has replied to a command for this slot, possibly after a redirection. */
     default void onReply(int slot, String address, boolean wasMoved) {}
 
+    /** Whether the package cannot see a change of master. */
+    default boolean hasOneAddress() {
+        return false;
+    }
+
     default void onRedirection() {}
 
     /** A command has failed in a way that suggests another master. Many commands report the same trouble. */

@@ -11,11 +11,11 @@ import org.jspecify.annotations.NullMarked;
 //
 // The public interface
 //   Locks                connects, and hands out locks
-//   Hold                 a lock that is held; it also sends LOCK.GUARD
+//   Hold                 a lock that is held
 //   FencedLock           a reentrant lock that belongs to a thread
 //   FencedReadWriteLock  a lock for one writer or many readers
 //   LockOptions          the options, and their checks
-//   *Exception           LockException, and its five subclasses
+//   *Exception           LockException, and its subclasses
 //
 // The adapters
 //   redisson/            for code that is written for Redisson
@@ -25,6 +25,8 @@ import org.jspecify.annotations.NullMarked;
 // Between the callers' threads and the loop
 //   Waits                starts the waits, and hands their results to the callers
 //   AsyncWork            runs asynchronous work under a lock
+//   GuardedCall          sends a guard or a commit, and repeats it
+//   Reads                the commands that only read
 //   ThreadHolds          the holds behind the FencedLocks of one thread
 //   Loss                 tells a holder that its lock is lost
 //   ExitHook             shortens the leases at the end of the process

@@ -51,7 +51,7 @@ class ReadmeTest extends Scene {
 
         // A semaphore:
         try (Hold hold = locks.acquire("printers", options.withLimit(3))) {
-            hold.guard("RPUSH", "printers:jobs", "invoice");
+            hold.commit(List.of("RPUSH", "printers:jobs", "invoice"));
         }
 
         // Two keys at once, without blocking the thread:

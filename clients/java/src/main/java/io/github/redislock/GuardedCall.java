@@ -1,0 +1,182 @@
+package io.github.redislock;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
+
+/** The tries of one guard or commit. It blocks the caller's thread, and lets the loop send each try. */
+final class GuardedCall {
+    /** The time from the call to the start of its last try. */
+    private static final int MAX_REPEAT_TIME_MS = 15_000;
+    /** A thread that is interrupted gets this time while a slot moves, so that it can clean up. */
+    private static final int BRIEF_REPEAT_TIME_MS = 1500;
+
+    private static final int MIN_REPEAT_PAUSE_MS = 100;
+    /** A reply that is too large for the server's buffer breaks each connection. */
+    private static final int MAX_BREAKS = 5;
+    /** After these errors, the command has not run. The router gives up after a few redirections. */
+    private static final List<String> NOT_RUN =
+            List.of("ASK", "LOADING", "MASTERDOWN", "MOVED", "QUARANTINE", "READONLY", "TRYAGAIN");
+
+    private static final String NO_COMMIT =
+            "the module on this server has no LOCK.COMMIT: upgrade the servers to redis-lock 0.7.0 or newer";
+
+    private enum Verdict {
+        REPEAT,
+        REPEAT_ON_ANOTHER_MASTER,
+        END
+    }
+
+    /** The outcome of a try, and the master that it went to. */
+    private record Tried(
+            Reply reply, Verdict verdict, @Nullable Master master) {}
+
+    private final Hold hold;
+    private final Lease lease;
+    private final Router router;
+    private final boolean isCommit;
+    /** The words after the token. */
+    private final List<Object> words;
+
+    private final double calledAt = Loop.now();
+    /** How many tries were sent on a connection that then broke. Only the loop uses it. */
+    private int breaks;
+    /** Where the latest try went. Only the loop uses it. */
+    private @Nullable Master master;
+
+    private GuardedCall(Hold hold, boolean isCommit, List<Object> words) {
+        this.hold = hold;
+        this.lease = hold.lease;
+        this.router = lease.request.router;
+        this.isCommit = isCommit;
+        this.words = words;
+    }
+
+    static @Nullable Object guard(Hold hold, String command, Object[] arguments) {
+        var words = new ArrayList<Object>(List.of(command));
+        for (Object argument : arguments) words.add(wordOf("guard", argument));
+        Reply reply = new GuardedCall(hold, false, words).insist(command);
+        if (!reply.failed()) return reply.value();
+        String outcome = reply.mayHaveRun() ? " got no reply, and may have run: " : " has failed: ";
+        throw new LockException(hold.lease.request.label() + ": " + command + outcome + reply.text(), reply.error());
+    }
+
+    /** The `options` are the words before the commands. */
+    static List<@Nullable Object> commit(Hold hold, List<Object> options, List<?>[] commands) {
+        var words = new ArrayList<>(options);
+        if (commands.length == 0) throw new IllegalArgumentException("commit needs a command");
+        for (List<?> command : commands) {
+            if (command.isEmpty()) throw new IllegalArgumentException("a command of commit is empty");
+            words.add(command.size());
+            for (Object word : command) words.add(wordOf("commit", word));
+        }
+        Reply reply = new GuardedCall(hold, true, words).insist("the commit");
+        if (reply.value() instanceof List<?> replies) return new ArrayList<@Nullable Object>(replies);
+        if (reply.is("HALTED")) throw new HaltedException(reply.text(), reply.error());
+        String label = hold.lease.request.label() + ": ";
+        if (isUnconfirmed(reply)) {
+            throw new UnconfirmedException(label + "the commit may have run: " + reply.text(), reply.error());
+        }
+        String cause = reply.is("ERR unknown command") ? NO_COMMIT : reply.text();
+        throw new LockException(label + "the commit has not run: " + cause, reply.error());
+    }
+
+    private static Object wordOf(String method, @Nullable Object argument) {
+        if (argument instanceof byte[]) return argument;
+        // The loop must not call the user's toString.
+        if (argument instanceof CharSequence || argument instanceof Number) return argument.toString();
+        throw new IllegalArgumentException(method + " takes strings, numbers and byte arrays, not " + argument);
+    }
+
+    /** The server also sends CLUSTERDOWN to a commit that waits for its replicas. */
+    private static boolean isUnconfirmed(Reply reply) {
+        if (!reply.wasSent()) return false;
+        return reply.mayHaveRun() || reply.is("CLUSTERDOWN") || reply.is("ERR internal error");
+    }
+
+    /** Decides what follows a try. clients/DESIGN.md has this rule as a table. */
+    private Verdict repeatRule(Reply reply) {
+        if (!reply.failed()) return Verdict.END;
+        if (!reply.wasSent()) return router.isTemporary(reply) ? Verdict.REPEAT : Verdict.END;
+        if (NOT_RUN.stream().anyMatch(reply::is)) return Verdict.REPEAT;
+        if (isCommit) return Verdict.END;
+        if (reply.is("CLUSTERDOWN")) return Verdict.REPEAT;
+        if (!Reads.has(words.get(0).toString())) return Verdict.END;
+        if (reply.isSilence()) return router.hasOneAddress() ? Verdict.END : Verdict.REPEAT_ON_ANOTHER_MASTER;
+        boolean isBroken = !reply.isFromServer() && breaks <= MAX_BREAKS;
+        return isBroken || reply.is("UNBLOCKED") ? Verdict.REPEAT : Verdict.END;
+    }
+
+    /** Returns the outcome of the last try. Throws if the hold has ended, and the command has not run. */
+    private Reply insist(String subject) {
+        while (true) {
+            hold.check();
+            long token = hold.token(); // A downgrade can replace the token between two tries.
+            var outcome = new CompletableFuture<Tried>();
+            router.loop.run(() -> send(token, outcome::complete));
+            Tried tried = outcome.join();
+            Reply reply = tried.reply;
+            if (reply.is("STALE")) {
+                if (lease.downgrade.hasReplaced(token)) continue;
+                lease.onStale();
+                String text = lease.request.label() + ": lost, so " + subject + " did not run";
+                throw new LockLostException(text, reply.error());
+            }
+            if (tried.verdict == Verdict.END) return reply;
+            boolean isDue = tried.verdict == Verdict.REPEAT ? pause(reply) : awaitOtherMaster(tried);
+            if (!isDue && lease.isHeld()) return reply;
+        }
+    }
+
+    /** Runs in the loop. */
+    private void send(long token, Consumer<Tried> then) {
+        Request request = lease.request;
+        var all = new ArrayList<Object>(List.of(isCommit ? "LOCK.COMMIT" : "LOCK.GUARD", request.keys.get(0), token));
+        all.addAll(words);
+        Master.Lane lane = isCommit ? Master.Lane.COMMIT : Master.Lane.COMMAND;
+        Router.Sender sender = (to, asking, next) -> {
+            master = to;
+            to.send(Connection.command(all, asking), lane, next);
+        };
+        if (isCommit) lease.release.onCommitStart();
+        router.call(request.slot, lane, sender, reply -> {
+            if (reply.wasSent() && !reply.isFromServer()) breaks++;
+            if (!reply.failed() || reply.is("HALTED")) lease.isUnconfirmed = false;
+            else if (isCommit && isUnconfirmed(reply)) lease.isUnconfirmed = true;
+            if (isCommit) lease.release.onCommitEnd();
+            then.accept(new Tried(reply, repeatRule(reply), master));
+        });
+    }
+
+    /** Returns whether the next try may begin. */
+    private boolean pause(Reply failure) {
+        double tenth = (Loop.now() - calledAt) / 10;
+        double due = Loop.now() + Math.min(Math.max(MIN_REPEAT_PAUSE_MS, tenth), Request.MAX_ERROR_PAUSE_MS);
+        return await(() -> Loop.now() >= due, failure);
+    }
+
+    /** An extension finds the master that works. If that is the silent one, the read was only slow. */
+    private boolean awaitOtherMaster(Tried silent) {
+        CompletableFuture<@Nullable Master> working = lease.findMaster();
+        if (!await(working::isDone, silent.reply)) return false;
+        Master found = working.join();
+        return found != null && !found.equals(silent.master);
+    }
+
+    /** Returns false if the time for repeats ends first, or the hold. */
+    private boolean await(BooleanSupplier isReady, Reply failure) {
+        while (lease.isHeld() && Loop.now() < calledAt + repeatTimeMs(failure)) {
+            if (isReady.getAsBoolean()) return true;
+            Loop.await(new CompletableFuture<>(), Request.POLL_MS); // Unlike Thread.sleep, this outlasts an interrupt.
+        }
+        return false;
+    }
+
+    private int repeatTimeMs(Reply failure) {
+        if (!Thread.currentThread().isInterrupted()) return MAX_REPEAT_TIME_MS;
+        return failure.is("TRYAGAIN") || failure.is("CLUSTERDOWN") ? BRIEF_REPEAT_TIME_MS : 0;
+    }
+}

@@ -1,0 +1,25 @@
+package io.github.redislock;
+
+import java.util.List;
+import java.util.Locale;
+
+/** The commands that LOCK.GUARD runs as reads. Of MEMORY, the module accepts only USAGE. */
+final class Reads {
+    private static final String NAMES = """
+            arcount arget argetrange argrep arinfo arlastitems arlen armget arnext arop arscan bitcount bitfield_ro
+            bitpos digest dump exists expiretime geodist geohash geopos georadius_ro georadiusbymember_ro geosearch
+            get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan
+            hstrlen httl hvals lcs lindex llen lpos lrange memory mget object pexpiretime pfcount pttl scard sdiff
+            sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion touch ttl
+            type xinfo xlen xpending xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore
+            zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank
+            zscan zscore zunion
+            """;
+
+    private Reads() {}
+
+    /** An unknown command counts as a write. */
+    static boolean has(String command) {
+        return List.of(NAMES.strip().split("\\s")).contains(command.toLowerCase(Locale.ROOT));
+    }
+}

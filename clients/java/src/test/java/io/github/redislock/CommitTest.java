@@ -1,0 +1,72 @@
+package io.github.redislock;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import org.jspecify.annotations.NullUnmarked;
+import org.junit.jupiter.api.Test;
+
+/** What `commit` and the repeats add in Java. clients/conformance has the outcomes and the rule. */
+@NullUnmarked
+class CommitTest extends Scene {
+    private static final byte[] BINARY = {(byte) 0xff, 0, '\r', '\n'};
+    private static final List<?> INCREMENT = List.of("INCR", "count");
+
+    @Test
+    void returnsItsReplies() throws Exception {
+        try (Hold hold = locks.acquire("k", LONG)) {
+            List<Object> replies =
+                    hold.commit(0, List.of("SET", "a", BINARY), List.of("GET", "a"), List.of("GET", "b"), INCREMENT);
+            assertEquals("OK", replies.get(0));
+            assertArrayEquals(BINARY, (byte[]) replies.get(1));
+            assertNull(replies.get(2));
+            assertEquals(1L, replies.get(3));
+            LockException refusal = assertThrows(LockException.class, () -> hold.commit(1, INCREMENT));
+            assertTrue(refusal.getMessage().contains("REPLICAS above 0"), refusal.getMessage());
+        }
+    }
+
+    @Test
+    void badCommandsRunNothing() throws Exception {
+        try (Hold hold = locks.acquire("k", LONG)) {
+            assertThrows(IllegalArgumentException.class, hold::commit);
+            assertThrows(IllegalArgumentException.class, () -> hold.commit(INCREMENT, List.of()));
+            assertThrows(IllegalArgumentException.class, () -> hold.commit(INCREMENT, List.of("SET", "a", true)));
+        }
+        assertEquals(0, server.calls("lock.commit"));
+    }
+
+    @Test
+    void aLossHidesNoHaltOfAsynchronousWork() {
+        CompletableFuture<Object> result = locks.runAsync(List.of("k"), LONG, hold -> {
+            try {
+                return CompletableFuture.completedFuture(hold.commit(List.of("SET", "count", "text"), INCREMENT));
+            } finally {
+                server.call("DEL", "k");
+            }
+        });
+        Throwable error = assertThrows(ExecutionException.class, result::get).getCause();
+        assertEquals(2, assertInstanceOf(HaltedException.class, error).commandNumber());
+    }
+
+    @Test
+    void anInterruptEndsTheRepeats() throws Exception {
+        Hold hold = locks.acquire("k", LONG);
+        server.close();
+        var task = new Task<>(() -> {
+            assertThrows(LockException.class, () -> hold.guard("GET", "count"));
+            return Thread.interrupted();
+        });
+        long start = System.nanoTime();
+        task.thread.interrupt();
+        assertTrue(task.get());
+        assertTrue(System.nanoTime() - start < 12e9);
+    }
+}
