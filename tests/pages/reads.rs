@@ -5,7 +5,10 @@ use std::fs;
 use std::path::Path;
 
 /// Each file, and the marks before and after its list.
-const LISTS: [(&str, &str, &str); 2] = [
+const LISTS: [(&str, &str, &str); 5] = [
+    ("clients/java/src/main/java/io/github/redislock/Reads.java", r#"""""#, r#"""""#),
+    ("clients/node/src/reads.ts", "= `", "`"),
+    ("clients/rust/src/reads.rs", r#"= ""#, r#"""#),
     ("clients/go/reads.go", "Fields(`", "`"),
     ("clients/python/src/redislock/_lock/_reads.py", r#"= """"#, r#"""""#),
 ];

@@ -1,5 +1,6 @@
 //! The worker of `clients/conformance/README.md`.
 
+use redis::Cmd;
 use redis::sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType};
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
 use std::time::{Duration, UNIX_EPOCH};
@@ -9,7 +10,7 @@ use tokio::task::JoinSet;
 
 type Failure = Box<dyn std::error::Error>;
 
-const BY_HAND: [&str; 4] = ["acquire", "release", "keep", "drop"];
+const BY_HAND: [&str; 5] = ["acquire", "release", "send", "keep", "drop"];
 /// How many locks `keep` and `drop` handle at a time.
 const BATCH: usize = 32;
 
@@ -90,6 +91,8 @@ fn outcome(result: Result<(), Error>) -> String {
         ErrorKind::Quarantine => "quarantine",
         ErrorKind::Deadlock => "deadlock",
         ErrorKind::Nested => "nested",
+        ErrorKind::Unconfirmed => "unconfirmed",
+        ErrorKind::Halted => &format!("halted {}", error.command_number().unwrap_or_default()),
         _ => "error",
     };
     format!("{word} {error}")
@@ -102,6 +105,50 @@ async fn nest(outer: &Hold, chain: &[&str]) -> Result<(), Error> {
     lock.run(async |inner| Box::pin(nest(&inner, rest)).await).await
 }
 
+/// Calls `guard` or `commit`, as the first word says.
+async fn send(hold: &Hold, line: &str) -> Result<(), Error> {
+    let (verb, rest) = line.split_once(' ').unwrap_or_default();
+    let command = |words: &str| Cmd::new().arg(Vec::from_iter(words.split(' '))).take();
+    match verb {
+        "guard" => hold.guard(&command(rest)).await,
+        _ => hold.commit(&Vec::from_iter(rest.split(" then ").map(command)), None).await,
+    }
+}
+
+async fn run_job(hold: &Hold, line: &str) -> Result<(), Error> {
+    let id = value(line, "id").unwrap_or_default();
+    for verb in ["guard", "commit"] {
+        let Some(words) = value(line, verb) else { continue };
+        for _ in 0..number(line, "times").unwrap_or(1) {
+            send(hold, &format!("{verb} {}", words.replace(',', " "))).await?;
+        }
+        report(id, "ran");
+    }
+    while let Some(key) = value(line, "until")
+        && !hold.guard::<bool>(&Cmd::exists(key)).await?
+    {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    if let Some(user) = value(line, "claim")
+        && claim(hold, user).await?
+    {
+        report(id, "won");
+    }
+    Ok(())
+}
+
+async fn claim(hold: &Hold, user: &str) -> Result<bool, Error> {
+    if hold.guard(&Cmd::hexists("{k}winners", user)).await? {
+        return Ok(true);
+    }
+    if hold.guard::<i64>(&Cmd::get("{k}stock")).await? <= 0 {
+        return Ok(false);
+    }
+    let commands = [Cmd::decr("{k}stock", 1), Cmd::hincr("{k}winners", user, 1)];
+    hold.commit::<()>(&commands, None).await?;
+    Ok(true)
+}
+
 async fn call(locks: Client, line: String) {
     let id = value(&line, "id").unwrap_or_default();
     let time = |name| number(&line, name).map(Duration::from_millis);
@@ -109,6 +156,7 @@ async fn call(locks: Client, line: String) {
         report(id, &format!("held {}", hold.token()));
         let _reporter = DoneReporter(id);
         std::thread::sleep(time("busy").unwrap_or_default());
+        run_job(&hold, &line).await?;
         tokio::time::sleep(time("work").unwrap_or_default()).await;
         Ok(())
     };
@@ -143,14 +191,17 @@ async fn release_all(kept: &mut Vec<Guard>) -> usize {
     errors.iter().filter(|error| error.kind() == ErrorKind::Lost).count()
 }
 
-/// Obeys `acquire`, `release`, `keep` and `drop`.
+/// Obeys `acquire`, `release`, `send`, `keep` and `drop`.
 async fn lock_by_hand(locks: Client, mut lines: UnboundedReceiver<String>) {
-    let mut guards = Vec::new();
+    let mut guards = Vec::<Guard>::new();
     let mut kept = Vec::new();
     while let Some(line) = lines.recv().await {
         if line.starts_with("acquire") {
             let result = with_options(locks.locks(keys(&line)), &line).acquire().await;
             println!("acquired {}", outcome(result.map(|guard| guards.push(guard))));
+        } else if let Some(command) = line.strip_prefix("send ") {
+            let (hold, command) = (Hold::clone(&guards[guards.len() - 1]), command.to_owned());
+            tokio::spawn(async move { println!("sent {}", outcome(send(&hold, &command).await)) });
         } else if line.starts_with("keep") {
             println!("kept {}", outcome(keep(&locks, &line, &mut kept).await));
         } else if line == "drop" {
@@ -178,9 +229,7 @@ async fn work(hold: Hold, mut lines: UnboundedReceiver<String>) -> Result<(), Er
                 let chain: Vec<_> = line.split(" then ").collect();
                 println!("inner {}", outcome(nest(&hold, &chain).await));
             }
-            ["guard", name, words @ ..] => {
-                println!("guarded {}", outcome(hold.guard(redis::cmd(name).arg(words)).await));
-            }
+            ["guard", ..] => println!("guarded {}", outcome(send(&hold, &line).await)),
             ["crowd", ..] => {
                 let hold = hold.clone();
                 tokio::spawn(crowd(move |key| hold.lock(key), line));

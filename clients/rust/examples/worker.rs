@@ -7,7 +7,7 @@ async fn book(hold: Hold) -> Result<(), Error> {
     let guest: Option<String> = hold.guard(&redis::Cmd::get("seat:42:guest")).await?;
     match guest {
         Some(_) => Ok(()),
-        None => hold.guard(&redis::Cmd::set("seat:42:guest", "alice")).await,
+        None => hold.commit(&[redis::Cmd::set("seat:42:guest", "alice")], None).await,
     }
 }
 

@@ -64,7 +64,7 @@ impl BlockedRequest {
         }
         let reply = router.judge_blocked(key, &self.master, &self.connection, reply);
         let notifier = channel.map(|_| (Arc::clone(&self.master), Topic::Losses));
-        Some(reply.map(|value| Reply { asked, value, notifier }))
+        Some(reply.map(|value| Reply { asked, value, master: None, notifier }))
     }
 }
 

@@ -47,7 +47,7 @@ impl MemoryLocks {
     }
 
     /// Returns the commands that [`Hold::guard`](crate::Hold::guard) has allowed, including reads.
-    /// They do not run.
+    /// They do not run. A commit counts as its guarded commands.
     pub fn writes(&self) -> Vec<Vec<String>> {
         self.server.writes()
     }

@@ -100,8 +100,10 @@ impl Server {
     pub fn execute(self: &Arc<Self>, command: &Cmd) -> Result<Value, Error> {
         let words: Vec<_> = command.args_iter().map(bytes).collect();
         let name = &words[0];
-        if name == b"LOCK.GUARD" {
-            return self.guard(&words[1], number(&words[2]), &words[3..]);
+        if name == b"LOCK.GUARD" || name == b"LOCK.COMMIT" {
+            self.check_token(&words[1], number(&words[2]))?;
+            let rest = &words[3..];
+            return if name == b"LOCK.GUARD" { self.guard(rest) } else { self.commit(rest) };
         }
         let mut state = self.state();
         let (keys, rest) = match name.starts_with(b"LOCK.M") {
@@ -151,11 +153,33 @@ impl Server {
         Ok(token.map_or(Value::Nil, Value::Int))
     }
 
-    fn guard(&self, key: &[u8], token: i64, command: &[Vec<u8>]) -> Result<Value, Error> {
-        let mut state = self.state();
-        if !state.entries.iter().any(|entry| entry.token == Some(token) && entry.has(key)) {
-            return Err(Error::new(ErrorKind::Lost, "STALE the token is not live"));
+    fn check_token(&self, key: &[u8], token: i64) -> Result<(), Error> {
+        if self.state().entries.iter().any(|entry| entry.token == Some(token) && entry.has(key)) {
+            return Ok(());
         }
+        Err(Error::new(ErrorKind::Lost, "STALE the token is not live"))
+    }
+
+    /// Treats the commands of a commit as guarded ones.
+    fn commit(&self, words: &[Vec<u8>]) -> Result<Value, Error> {
+        let mut rest = if words[0] == b"REPLICAS" { &words[2..] } else { words };
+        let mut replies = Vec::new();
+        while let [count, later @ ..] = rest {
+            let command;
+            (command, rest) = later.split_at(number(count));
+            let reply = self.guard(command).map_err(|error| {
+                let at = replies.len() + 1;
+                let start =
+                    format!("HALTED at command {at}, so only the commands before it have run");
+                Error::new(ErrorKind::Halted, format!("{start}: {error}"))
+            });
+            replies.push(reply?);
+        }
+        Ok(Value::Array(replies))
+    }
+
+    fn guard(&self, command: &[Vec<u8>]) -> Result<Value, Error> {
+        let mut state = self.state();
         let words = Vec::from_iter(command.iter().map(|word| String::from_utf8_lossy(word).into()));
         state.writes.push(words.clone());
         let Some(reply) = state.guard_reply.clone() else { return Ok(Value::Okay) };

@@ -14,6 +14,8 @@ pub(crate) struct Reply {
     /// The time before the command was sent.
     pub asked: BootTime,
     pub value: Value,
+    /// The master that has replied to an extension or a plain request, unless a manager hides it.
+    pub master: Option<Arc<Master>>,
     /// The server that will notify the owner, and the topic of the notifications.
     pub notifier: Option<(Arc<Master>, Topic)>,
 }
@@ -30,8 +32,8 @@ impl Reply {
         if let Some(channel) = client.channel(topic) {
             match router.call(route, command.clone().arg("NOTIFY").arg(channel)).await {
                 Ok(RawReply { sent, value, master }) => {
-                    let notifier = master.map(|master| (master, topic));
-                    return Ok(Self { asked: sent, value, notifier });
+                    let notifier = master.clone().map(|master| (master, topic));
+                    return Ok(Self { asked: sent, value, master, notifier });
                 }
                 Err(error) if error.refuses_notify() => client.channels().suspend(topic),
                 Err(error) => return Err(error),
@@ -45,8 +47,8 @@ impl Reply {
         client: &Client,
         route: Route<'_>,
     ) -> Result<Self, Error> {
-        let RawReply { sent, value, .. } = client.router().call(route, command).await?;
-        Ok(Self { asked: sent, value, notifier: None })
+        let RawReply { sent, value, master } = client.router().call(route, command).await?;
+        Ok(Self { asked: sent, value, master, notifier: None })
     }
 
     /// Subscribes to the messages that the command has asked for.

@@ -42,4 +42,17 @@ impl Hold {
     pub fn guard_blocking<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
         RUNTIME.block_on(self.guard(command))
     }
+
+    /// Runs commands like [`Hold::commit`], but blocks the thread until the reply arrives.
+    ///
+    /// # Panics
+    ///
+    /// Panics when called from async code.
+    pub fn commit_blocking<T: FromRedisValue>(
+        &self,
+        commands: &[Cmd],
+        replicas: Option<u8>,
+    ) -> Result<T, Error> {
+        RUNTIME.block_on(self.commit(commands, replicas))
+    }
 }

@@ -15,9 +15,10 @@ fn work_on_this_thread_keeps_the_lock_and_learns_of_its_loss() {
     let work = |hold: &Hold| {
         expect_extension(hold);
         assert_eq!(hold.guard_blocking::<Option<i64>>(cmd("GET").arg("count"))?, None);
-        hold.guard_blocking::<i64>(cmd("INCR").arg("count"))
+        assert_eq!(hold.guard_blocking::<i64>(cmd("INCR").arg("count"))?, 1);
+        hold.commit_blocking::<(i64,)>(&[redis::Cmd::incr("count", 1)], None)
     };
-    assert_eq!(lock.run_blocking(work).expect("the lock is held"), 1);
+    assert_eq!(lock.run_blocking(work).expect("the lock is held"), (2,));
     until("the lock is free", || !client.exists(KEY));
     let result = lock.run_blocking(|_| {
         client.say("DEL seat:42");

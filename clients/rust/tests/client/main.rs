@@ -5,6 +5,7 @@ mod addresses;
 mod blocking;
 mod closing;
 mod cluster;
+mod commits;
 mod connections;
 mod dropping;
 mod errors;

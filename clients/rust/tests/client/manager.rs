@@ -22,6 +22,7 @@ async fn a_manager_waits_writes_and_hears_of_a_loss_on_its_one_connection() {
     expect_waiters(&mut client, 1);
     assert_eq!(first.guard::<i64>(&redis::Cmd::incr("count", 1)).await.expect("held"), 1);
     assert_eq!(first.guard::<Option<i64>>(&redis::Cmd::get("missing")).await.expect("held"), None);
+    first.commit::<()>(&[redis::Cmd::incr("count", 1)], None).await.expect("held");
     // Without a replica, the server confirms no grant. The waiter must ask again.
     confirm_without_replicas(&mut client);
     // In a script, the release does not wait.

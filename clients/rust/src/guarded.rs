@@ -1,0 +1,89 @@
+//! Guards and commits: the commands that the server runs only for a live token.
+
+use crate::error::{Error, ErrorKind};
+use crate::guarded_call::GuardedCall;
+use crate::hold::Hold;
+use crate::master::Lane;
+use crate::router::RawReply;
+use redis::{Arg, Cmd, FromRedisValue};
+
+impl Hold {
+    /// Runs a command on the server that stores the lock, but only if this client still holds the
+    /// lock (`LOCK.GUARD`). Returns [`ErrorKind::Lost`] if the lock is no longer held.
+    ///
+    /// In an outage, the client tries again for up to 15 seconds, but never sends a write that may
+    /// have run. After [`ErrorKind::Unavailable`], the server may or may not have executed the
+    /// command. A try has no fixed timeout, because a large value can take long. It fails if the
+    /// lock is lost, or if its connection and all older ones to that server have been silent for
+    /// about 20 seconds.
+    ///
+    /// Use `guard` also to read the data that the lock protects, because a plain read can reach a
+    /// replica or a replaced master. If the reply can be nil, `T` should be an `Option`. A reply
+    /// that does not fit `T` returns [`ErrorKind::Refused`], although the command has run.
+    ///
+    /// A failover can lose a guarded write, so write what matters with [`Hold::commit`].
+    pub async fn guard<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {
+        let mut guard = self.command("LOCK.GUARD");
+        append(&mut guard, command)?;
+        let reply = GuardedCall::new(self, Lane::Guards, &guard).run().await?;
+        self.convert(reply)
+    }
+
+    /// Runs commands in one step if this client still holds the lock (`LOCK.COMMIT`). `T` gets the
+    /// array of their replies, so it can be a tuple, a `Vec` or `()`.
+    ///
+    /// The call returns when this many `replicas` have the writes: 0, 1 or 2. `None` means 1 with
+    /// confirmed grants, and 0 without.
+    ///
+    /// After [`ErrorKind::Unconfirmed`], the commands may have run. So they may if you drop the
+    /// future. After [`ErrorKind::Halted`], the first ones have run. After any other error, none has.
+    /// In an outage, the client tries again as [`Hold::guard`] does for a write.
+    ///
+    /// ```no_run
+    /// # async fn example(hold: redis_lock_client::Hold) -> Result<(), redis_lock_client::Error> {
+    /// # use redis_lock_client::redis::Cmd;
+    /// let commands = [Cmd::decr("{sale}:stock", 1), Cmd::sadd("{sale}:winners", "alice")];
+    /// let (left, _): (i64, i64) = hold.commit(&commands, None).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn commit<T: FromRedisValue>(
+        &self,
+        commands: &[Cmd],
+        replicas: Option<u8>,
+    ) -> Result<T, Error> {
+        if commands.is_empty() || commands.iter().any(|command| command.args_iter().len() == 0) {
+            return Err(Error::new(ErrorKind::InvalidInput, "a commit needs commands with names"));
+        }
+        let mut commit = self.command("LOCK.COMMIT");
+        commit.arg(replicas.map(|count| ("REPLICAS", count)));
+        for command in commands {
+            append(commit.arg(command.args_iter().len()), command)?;
+        }
+        let reply = GuardedCall::new(self, Lane::Commits, &commit).run().await;
+        // Any other kind would say that nothing has run.
+        self.convert(reply.map_err(Error::of_commit)?).map_err(Error::into_unconfirmed)
+    }
+
+    fn command(&self, name: &str) -> Cmd {
+        redis::cmd(name).arg(&self.settings().keys[0]).arg(self.token()).take()
+    }
+
+    fn convert<T: FromRedisValue>(&self, reply: RawReply) -> Result<T, Error> {
+        let is_managed = self.settings().client.router().is_managed();
+        let other = if is_managed { "connection manager" } else { "MemoryLocks" };
+        let server = reply.master.as_ref().map_or(other, |master| &master.address);
+        T::from_redis_value(reply.value).map_err(|error| Error::of_conversion(server, error.into()))
+    }
+}
+
+fn append(words: &mut Cmd, command: &Cmd) -> Result<(), Error> {
+    for argument in command.args_iter() {
+        let Arg::Simple(argument) = argument else {
+            let text = "a guard or a commit cannot run a command with a cursor: pass it with `arg`";
+            return Err(Error::new(ErrorKind::InvalidInput, text));
+        };
+        words.arg(argument);
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! The tries of one guard or commit.
+
+use crate::clock::{BootTime, sleep_awake};
+use crate::connection::Connection;
+use crate::error::{Error, ErrorKind};
+use crate::hold::Hold;
+use crate::master::{Lane, Route};
+use crate::mutex::lock;
+use crate::reads::is_read;
+use crate::router::RawReply;
+use crate::task::MAX_ERROR_PAUSE;
+use crate::validity::Loss;
+use redis::{Arg, Cmd};
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+/// The time from the call to the start of its last try.
+const MAX_REPEAT_TIME: Duration = Duration::from_secs(15);
+const MIN_REPEAT_PAUSE: Duration = Duration::from_millis(100);
+/// A reply that is too large for the server's buffer breaks each connection.
+const MAX_BREAKS: u32 = 5;
+/// After a loss, a try waits this long for its reply, which tells whether the command has run.
+const LAST_REPLY_TIME: Duration = Duration::from_secs(1);
+/// After these errors, the command has not run. The router gives up after a few redirections.
+const NOT_RUN: [&str; 7] =
+    ["ASK", "LOADING", "MASTERDOWN", "MOVED", "QUARANTINE", "READONLY", "TRYAGAIN"];
+/// A server can send these to a command that has run, and that waits for its reply.
+const INTERRUPTED: [&str; 2] = ["CLUSTERDOWN", "UNBLOCKED"];
+/// The words of LOCK.GUARD before the guarded command.
+const GUARD_WORDS: usize = 3;
+
+thread_local! {
+    /// Whether this thread has dropped a commit that may have run.
+    static HAS_CUT_COMMIT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether dropping some work has cut a commit short, also one of a nested lock.
+pub(crate) fn cuts_commit(drop_work: impl FnOnce()) -> bool {
+    HAS_CUT_COMMIT.set(false);
+    drop_work();
+    HAS_CUT_COMMIT.get()
+}
+
+pub(crate) struct GuardedCall<'a> {
+    hold: &'a Hold,
+    /// `Guards` or `Commits`.
+    lane: Lane,
+    command: &'a Cmd,
+    /// Whether a server may have the latest try, and has not redirected it.
+    is_delivered: AtomicBool,
+    /// The address that the latest try went to.
+    master: Mutex<String>,
+    /// Whether the latest try has given up a silent master, because another one works.
+    is_replaced: bool,
+    /// How many tries were sent on a connection that then broke.
+    breaks: u32,
+    has_outcome: bool,
+}
+
+impl<'a> GuardedCall<'a> {
+    pub fn new(hold: &'a Hold, lane: Lane, command: &'a Cmd) -> Self {
+        Self {
+            hold,
+            lane,
+            command,
+            is_delivered: false.into(),
+            master: Mutex::default(),
+            is_replaced: false,
+            breaks: 0,
+            has_outcome: false,
+        }
+    }
+
+    pub async fn run(mut self) -> Result<RawReply, Error> {
+        let hold = self.hold;
+        if let Some(loss) = hold.validity().loss() {
+            return Err(hold.error(loss));
+        }
+        if hold.settings().client.router().is_quorum() {
+            let text = "a quorum has no server that could run this command";
+            return Err(Error::new(ErrorKind::InvalidInput, text));
+        }
+        // This future is large, so it is stored on the heap.
+        let result = Box::pin(self.insist()).await;
+        self.has_outcome = true;
+        match &result {
+            Err(error) if error.kind() == ErrorKind::Lost => hold.validity().lose(Loss::Ended),
+            Err(error) if self.lane == Lane::Commits && self.may_have_run(error) => {
+                hold.set_unconfirmed(true);
+                return result.map_err(Error::into_unconfirmed);
+            }
+            Err(error) if error.kind() != ErrorKind::Halted => {}
+            _ => hold.set_unconfirmed(false),
+        }
+        result
+    }
+
+    /// Decides whether a try that has failed is repeated. clients/DESIGN.md has this rule as a table.
+    fn repeat_rule(&self, error: &Error) -> bool {
+        if !self.is_delivered() {
+            return error.kind() == ErrorKind::Unavailable;
+        }
+        match error.code() {
+            Some(code) if NOT_RUN.contains(&code) => true,
+            _ if !self.only_reads() => false,
+            Some(code) => INTERRUPTED.contains(&code),
+            None => self.is_replaced || error.is_broken() && self.breaks <= MAX_BREAKS,
+        }
+    }
+
+    fn may_have_run(&self, error: &Error) -> bool {
+        let is_unclear = error.code().is_none_or(|code| INTERRUPTED.contains(&code));
+        self.is_delivered() && (is_unclear || error.is_internal())
+    }
+
+    async fn insist(&mut self) -> Result<RawReply, Error> {
+        let hold = self.hold;
+        let router = hold.settings().client.router();
+        let called = BootTime::now();
+        loop {
+            let error = match self.send_once().await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            self.breaks += u32::from(self.is_delivered() && error.is_broken());
+            // In memory, the error of the test's function reaches the caller at once.
+            if router.memory().is_some() || !self.repeat_rule(&error) {
+                return Err(error);
+            }
+            self.is_delivered.store(false, Ordering::Relaxed);
+            self.is_replaced = false;
+            let age = BootTime::now().0.saturating_sub(called.0);
+            let pause = (age / 10).clamp(MIN_REPEAT_PAUSE, MAX_ERROR_PAUSE);
+            let is_still_opening = error.is_of_opening() && error.is_late();
+            let connect_time =
+                if is_still_opening { router.opener.timeout() } else { Duration::ZERO };
+            if age + pause >= MAX_REPEAT_TIME.max(connect_time) {
+                return Err(error);
+            }
+            tokio::select! {
+                biased;
+                loss = hold.lost() => return Err(loss),
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    async fn send_once(&mut self) -> Result<RawReply, Error> {
+        let hold = self.hold;
+        let _release_waits = match self.lane {
+            Lane::Commits => Some(hold.commits().read().await),
+            _ => None,
+        };
+        let silence = Notify::new();
+        let on_send = &|connection: Weak<Connection>| {
+            self.is_delivered.store(true, Ordering::Relaxed);
+            if let Some(connection) = connection.upgrade() {
+                lock(&self.master).clone_from(&connection.address);
+            }
+        };
+        let route = Route {
+            on_send,
+            on_unsent: &|| self.is_delivered.store(false, Ordering::Relaxed),
+            on_silence: &|| silence.notify_one(),
+            ..hold.settings().route(self.lane)
+        };
+        let give_up = async {
+            hold.validity().lost().await;
+            let end = BootTime::now() + LAST_REPLY_TIME;
+            sleep_awake(|| end).await;
+        };
+        let (text, is_replaced) = tokio::select! {
+            biased;
+            result = hold.settings().client.router().call(route, self.command) => return result,
+            () = give_up => ("the lock was lost, and the server did not reply", false),
+            () = self.other_master(&silence) => ("the master has been replaced", true),
+        };
+        self.is_replaced = is_replaced;
+        Err(Error::new(ErrorKind::Unavailable, text))
+    }
+
+    /// Returns when the try has met silence, and another master has extended the lock since.
+    async fn other_master(&self, silence: &Notify) {
+        silence.notified().await;
+        // A guarded write cannot be repeated, so even a late reply is its best outcome.
+        if self.lane == Lane::Guards && !self.only_reads() {
+            return std::future::pending().await;
+        }
+        let silent_at = BootTime::now();
+        self.hold.extend_now();
+        while self.hold.extender_since(silent_at).is_none_or(|it| it == *lock(&self.master)) {
+            sleep(MIN_REPEAT_PAUSE).await;
+        }
+    }
+
+    fn is_delivered(&self) -> bool {
+        self.is_delivered.load(Ordering::Relaxed)
+    }
+
+    fn only_reads(&self) -> bool {
+        let name = self.command.args_iter().nth(GUARD_WORDS);
+        self.lane == Lane::Guards && matches!(name, Some(Arg::Simple(name)) if is_read(name))
+    }
+}
+
+impl Drop for GuardedCall<'_> {
+    fn drop(&mut self) {
+        if self.lane == Lane::Commits && !self.has_outcome && self.is_delivered() {
+            self.hold.set_unconfirmed(true);
+            HAS_CUT_COMMIT.set(true);
+        }
+    }
+}

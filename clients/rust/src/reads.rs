@@ -1,0 +1,18 @@
+//! The commands that LOCK.GUARD runs as reads. Of MEMORY, the module accepts only USAGE.
+
+const READS: &str = "
+    arcount arget argetrange argrep arinfo arlastitems arlen armget arnext arop arscan bitcount
+    bitfield_ro bitpos digest dump exists expiretime geodist geohash geopos georadius_ro
+    georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen
+    hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals lcs lindex llen lpos lrange memory
+    mget object pexpiretime pfcount pttl scard sdiff sinter sintercard sismember smembers
+    smismember sort_ro srandmember sscan strlen substr sunion touch ttl type xinfo xlen xpending
+    xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange
+    zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore
+    zunion
+";
+
+/// An unknown command counts as a write.
+pub(crate) fn is_read(name: &[u8]) -> bool {
+    READS.split_whitespace().any(|read| read.as_bytes().eq_ignore_ascii_case(name))
+}
