@@ -104,6 +104,7 @@ def test_repeats_end_in_time_and_without_a_flood(scene: Scene, outage: str) -> N
     crowd.expect("held", *calls)
     if outage == "no server":
         proxy.target = 0
+        crowd.pause(1)  # A connection that is still opening would escape.
         proxy.close_all()
     else:
         refusals.begin(f"{outage} for ever", FOR_EVER)
