@@ -8,7 +8,7 @@ from processes import Process
 from proxy import Refusals
 from scene import LONG, Scene, acquire, send
 from servers import eventually
-from setups import Cluster
+from setups import HOST, SLOT
 
 GUARD = rb"LOCK\.GUARD"
 NOT_RUN = "LOADING", "MASTERDOWN", "QUARANTINE", "READONLY", "TRYAGAIN"
@@ -115,16 +115,22 @@ def test_repeats_end_in_time_and_without_a_flood(scene: Scene, outage: str) -> N
     assert proxy.accepted - accepted < HOLDERS + OPENINGS_A_SECOND * MAX_REPEAT_TIME_S
 
 
-@pytest.mark.setups("cluster", "single", "sentinel")
+@pytest.mark.setups("cluster")
+def test_commit_that_is_redirected_to_a_dead_master_is_repeated(scene: Scene) -> None:
+    dead = scene.setup.start()
+    dead.kill()
+    refusals = Refusals(b"LOCK.COMMIT")
+    worker = holder_behind(scene, refusals)
+    refusals.begin(f"MOVED {SLOT} {HOST}:{dead.port}", 1)
+    send(worker, "commit INCR {k}count", "ok")
+    assert scene.server.call("GET", "{k}count") == "1"
+
+
+@pytest.mark.setups("single", "sentinel")
 @pytest.mark.load
 def test_commit_that_was_never_sent_is_not_unconfirmed(scene: Scene) -> None:
-    """In a cluster, a node first redirects the commit to the dead master."""
     worker = scene.worker()
     acquire(worker)
-    if isinstance(scene.setup, Cluster):
-        for node in scene.setup.masters:
-            node.call("CONFIG", "SET", "cluster-node-timeout", LONG)
-        scene.setup.move_slot()
     scene.server.kill()
     time.sleep(1)
     start = time.monotonic()

@@ -31,6 +31,7 @@ type guarded struct {
 	words  []any  // those after the token
 	hold   *lease // nil if the token is not that of a lock which this Client holds
 
+	calledAt   instant
 	breaks     int  // how many tries have been sent on a connection that then broke
 	isCutShort bool // the end of the hold has ended the repeats
 }
@@ -101,16 +102,14 @@ func (g *guarded) insist(ctx context.Context) try {
 
 // repeat goes on after the first try has failed.
 func (g *guarded) repeat(ctx context.Context, last try) try {
-	start := last.asked
-	patience, cancel := g.patience(ctx, start)
-	defer cancel()
+	g.calledAt = last.asked
 	for last.err != nil {
 		verdict := g.repeatRule(last)
 		if verdict == giveUp || ctx.Err() != nil {
 			return last
 		}
-		isDue := !g.hasHoldEnded() && (verdict == repeatSoon || g.awaitOtherMaster(patience, last))
-		if !isDue || !g.pause(patience, start) {
+		isDue := (verdict == repeatSoon || g.awaitOtherMaster(ctx, last)) && g.pause(ctx)
+		if !isDue {
 			g.isCutShort = g.hasHoldEnded()
 			if verdict == repeatSoon && ctx.Err() != nil { // A timeout keeps its type.
 				last.err = fmt.Errorf("%w; the last error was: %w", ctx.Err(), last.err)
@@ -122,9 +121,9 @@ func (g *guarded) repeat(ctx context.Context, last try) try {
 	return last
 }
 
-func (g *guarded) recordUnconfirmed(isUnconfirmed bool) {
+func (g *guarded) setUnsettled(isUnsettled bool) {
 	if g.hold != nil {
-		g.hold.isUnconfirmed.Store(isUnconfirmed)
+		g.hold.owner.isUnsettled.Store(isUnsettled)
 	}
 }
 
@@ -132,68 +131,45 @@ func (g *guarded) hasHoldEnded() bool {
 	if g.hold == nil {
 		return g.client.router.listeners.hasEnded(g.name())
 	}
-	return g.hold.over.Err() != nil || g.client.open.Err() != nil
+	return g.hold.ended.Load() || g.hold.loss.Load() != nil || g.client.open.Err() != nil
 }
 
-// patience returns a context that ends when no further try may begin.
-func (g *guarded) patience(ctx context.Context, start instant) (context.Context, context.CancelFunc) {
-	patience, cancel := context.WithTimeout(ctx, time.Duration(start.add(maxRepeatTime)-now()))
-	var holdEnded <-chan struct{}
-	if g.hold != nil {
-		holdEnded = g.hold.over.Done()
-	}
-	go func() {
-		select {
-		case <-patience.Done():
-		case <-holdEnded:
-		case <-g.client.open.Done():
-		}
-		cancel()
-	}()
-	return patience, cancel
-}
-
-// pause reports whether the next try is due before the patience ends.
-func (g *guarded) pause(patience context.Context, start instant) bool {
-	ro := g.client.router
-	failedAt := now()
-	for sleep(patience, min(max(minRepeatPause, time.Duration(now()-start)/10), maxErrorPause)) {
-		if ro.probes.admit(ro.addressOf(g.key), failedAt) {
+// await reports whether the condition comes true while a further try may begin.
+func (g *guarded) await(ctx context.Context, condition func() bool) bool {
+	for ctx.Err() == nil && g.client.open.Err() == nil && !g.hasHoldEnded() && now() < g.calledAt.add(maxRepeatTime) {
+		if condition() {
 			return true
+		}
+		select {
+		case <-time.After(poll):
+		case <-ctx.Done():
 		}
 	}
 	return false
 }
 
+// pause reports whether the next try may begin.
+func (g *guarded) pause(ctx context.Context) bool {
+	ro := g.client.router
+	failedAt := now()
+	due := failedAt.add(min(max(minRepeatPause, time.Duration(failedAt-g.calledAt)/10), maxErrorPause))
+	return g.await(ctx, func() bool { return now() >= due && ro.probes.admit(ro.addressOf(g.key), failedAt) })
+}
+
 // awaitOtherMaster reports whether another master takes over from a silent one. If the silent one extends the lock, the
 // read was only slow.
-func (g *guarded) awaitOtherMaster(patience context.Context, silent try) bool {
+func (g *guarded) awaitOtherMaster(ctx context.Context, silent try) bool {
 	ro := g.client.router
 	hasMoved := func() bool {
 		return ro.addressOf(g.key) != silent.master || instant(ro.lastFailover.Load()) > silent.asked
 	}
 	hasOneAddress := ro.sentinels == nil && !ro.hasNodes()
-	if g.hold == nil || hasOneAddress {
-		return hasMoved()
+	if g.hold != nil && !hasOneAddress {
+		silentAt := now()
+		g.hold.wake()
+		g.await(ctx, func() bool { return hasMoved() || instant(g.hold.extended.Load()) >= silentAt })
 	}
-	silentAt := now()
-	g.hold.wake()
-	for !hasMoved() {
-		if instant(g.hold.extended.Load()) >= silentAt || !sleep(patience, minRepeatPause) {
-			return hasMoved()
-		}
-	}
-	return true
-}
-
-// sleep reports whether the whole time has passed before the end of ctx.
-func sleep(ctx context.Context, length time.Duration) bool {
-	select {
-	case <-time.After(length):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return hasMoved()
 }
 
 // send makes one try.

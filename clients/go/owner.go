@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // maxUsedKeys limits the memory of an owner that lasts as long as the program, such as that of a leader.
@@ -18,7 +19,8 @@ const maxName = 200
 
 // owner is the name that a lock and the locks inside it share, so that the server finds deadlocks.
 type owner struct {
-	name string
+	name        string
+	isUnsettled atomic.Bool // a commit is unconfirmed or halted, and no guard or commit has worked since
 
 	mu       sync.Mutex
 	requests int // those that wait or hold

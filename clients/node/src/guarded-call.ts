@@ -5,7 +5,7 @@ import type { Command } from './drivers/driver';
 import { hasCode, isRefusal, isStillOpening, LostError } from './errors';
 import type { Holder } from './holders';
 import { Line, type Turn } from './line';
-import type { Lane } from './master';
+import type { Lane, Master } from './master';
 import { isRead } from './reads';
 import { MAX_ERROR_PAUSE_MS } from './request';
 import type { Router } from './router';
@@ -25,27 +25,13 @@ const GUARD_WORDS = 3;
 
 type Verdict = 'repeat' | 'repeat on another master' | 'fail';
 
-/** The lines that are not empty, for each router and hold. */
-const allLines = new WeakMap<Router, Map<string, Line<GuardedCall>>>();
 let calls = 0;
-
-function linesOf(router: Router): Map<string, Line<GuardedCall>> {
-  const lines = allLines.get(router) ?? new Map<string, Line<GuardedCall>>();
-  allLines.set(router, lines);
-  return lines;
-}
-
-/** Returns nothing unless guards or commits of this hold have no outcome yet. */
-export function lineOf(router: Router, { token, keys }: Holder): Line<GuardedCall> | undefined {
-  return allLines.get(router)?.get(`${token} ${keys[0]}`);
-}
 
 export class GuardedCall implements Turn {
   readonly number = ++calls;
   readonly holder: Holder | undefined;
   travelsAlone: boolean;
   private readonly isCommit: boolean;
-  private readonly lineName: string;
   private readonly calledAt = now();
   /** Whether a server may have the latest try, and has not redirected it. */
   private isDelivered = false;
@@ -53,6 +39,10 @@ export class GuardedCall implements Turn {
   private master = '';
   /** How many tries were sent on a connection that then broke. */
   private breaks = 0;
+  /** The next call of the same hold. */
+  private next?: GuardedCall;
+  /** Whether the call has ended, and may have had an effect. */
+  private hasRun = false;
 
   constructor(
     private readonly router: Router,
@@ -64,40 +54,59 @@ export class GuardedCall implements Turn {
     this.holder = router.holders.find(key, token);
     this.isCommit = command[0] === 'LOCK.COMMIT';
     this.travelsAlone = this.isCommit;
-    this.lineName = `${token} ${this.holder?.keys[0] ?? key}`;
   }
 
   /** Returns the reply, or throws the error of the last try. */
   async run(): Promise<unknown> {
-    const lines = linesOf(this.router);
-    const line = lines.get(this.lineName) ?? new Line<GuardedCall>();
-    lines.set(this.lineName, line);
-    let mayHaveRun = true;
+    const { holder } = this;
+    const line = this.findLine();
+    if (line.last instanceof GuardedCall) line.last.next = this;
     try {
       const admission = line.enter(this);
-      if (admission) {
-        await admission;
-        // Otherwise each command of a long line would add its own timeout to the outage.
-        if (line.trouble && !this.mayTryAt(now(), line.trouble)) throw this.endReason(line.trouble);
-      }
+      if (admission) await admission;
+      this.throwIfTooLate(line, admission !== undefined);
       const reply = await this.insist(line);
-      if (this.holder) this.holder.isUnconfirmed = false;
+      this.hasRun = true;
+      if (holder) holder.owner.isUnsettled = false;
       return reply;
     } catch (error) {
-      mayHaveRun = this.mayHaveRun(error);
-      if (this.holder && this.isCommit && mayHaveRun) this.holder.isUnconfirmed = !hasCode(error, 'HALTED');
+      this.hasRun = this.mayHaveRun(error);
+      if (holder && this.isCommit && this.hasRun) holder.owner.isUnsettled = true;
       throw error;
     } finally {
-      line.leave(this, mayHaveRun);
-      if (line.isEmpty) lines.delete(this.lineName);
+      if (this.hasRun) line.lastRun = Math.max(line.lastRun, this.number);
+      line.leave();
+      if (!holder && line.isEmpty) this.router.holders.otherLines.delete(this.holdName());
     }
   }
 
   /** Whether the latest try may have had an effect, although it has failed. */
   mayHaveRun(error: unknown): boolean {
     if (!this.isDelivered || error instanceof LostError) return false;
-    if (!isRefusal(error) || (this.isCommit && hasCode(error, 'CLUSTERDOWN'))) return true;
+    if (!isRefusal(error)) return !this.router.driver.isInMemory; // A fault of the test is no unconfirmed commit.
+    if (this.isCommit && hasCode(error, 'CLUSTERDOWN')) return true;
     return ['UNBLOCKED', 'HALTED', 'ERR internal error'].some((code) => hasCode(error, code));
+  }
+
+  private holdName(): string {
+    return `${this.token} ${this.key}`;
+  }
+
+  private findLine(): Line {
+    if (this.holder) return (this.holder.line ??= new Line());
+    const { otherLines } = this.router.holders;
+    const line = otherLines.get(this.holdName()) ?? new Line();
+    otherLines.set(this.holdName(), line);
+    return line;
+  }
+
+  /** Runs before the first try. A call that came before the release is still sent, because the release waits for it. */
+  private throwIfTooLate(line: Line, hasWaited: boolean): void {
+    if (!hasWaited && !this.isCommit) return;
+    const ended = this.holder ? this.holder.currentLoss() : this.isCommit && this.endReason(undefined);
+    if (ended) throw ended as Error;
+    // Otherwise each command of a long line would add its own timeout to the outage.
+    if (line.trouble && !this.mayTryAt(now(), line.trouble)) throw this.endReason(line.trouble);
   }
 
   /** Decides what follows a try that has failed. clients/DESIGN.md has this rule as a table. */
@@ -111,10 +120,10 @@ export class GuardedCall implements Turn {
     return isBroken || hasCode(error, 'UNBLOCKED') ? 'repeat' : 'fail';
   }
 
-  private async insist(line: Line<GuardedCall>): Promise<unknown> {
+  private async insist(line: Line): Promise<unknown> {
     for (;;) {
       try {
-        const reply = await this.sendOnce();
+        const reply = await this.sendOnce(line);
         line.trouble = undefined;
         return reply;
       } catch (error) {
@@ -123,40 +132,48 @@ export class GuardedCall implements Turn {
         if (verdict === 'fail') throw error;
         const failedAt = now();
         await line.reenter(this);
-        if (line.overtakers.some((other) => other.number > this.number && this.conflictsWith(other))) throw error;
+        if (this.isOvertaken(line)) throw error;
         const isDue = verdict === 'repeat' ? this.pause(line, failedAt, error) : this.awaitOtherMaster(line, failedAt, error);
         if (!(await isDue)) throw this.endReason(error);
       }
     }
   }
 
-  private async sendOnce(): Promise<unknown> {
-    const { router, holder, command, wantsBuffers, isCommit } = this;
-    const beforeSending = () => {
-      this.isDelivered = true;
-      if (holder && isCommit) holder.isCommitting = true;
-    };
+  private async sendOnce(line: Line): Promise<unknown> {
+    const { router, command, wantsBuffers } = this;
+    const beforeSending = () => this.setDelivered(true);
     // A commit waits for a replica, as a request does. Its own topic lets it take the least busy connection.
-    const lane: Lane = isCommit
-      ? { kind: 'request', topic: `commit ${this.lineName}`, wantsBuffers, beforeSending }
+    const lane: Lane = this.isCommit
+      ? { kind: 'request', topic: `commit ${this.holdName()}`, wantsBuffers, beforeSending }
       : { kind: 'guard', topic: String(this.token), wantsBuffers, beforeSending };
+    let isRedirected = false;
+    const send = (master: Master, asking: boolean) => {
+      this.setDelivered(false);
+      this.master = router.nameOf(master.address);
+      // Guards on the way to another master can be redirected too, and would arrive later.
+      const isInOrder = this.travelsAlone || (!isRedirected && line.mayFollow(this, this.master));
+      isRedirected = true;
+      if (isInOrder) return master.send(command, asking, lane);
+      return line.reenter(this).then(() => master.send(command, asking, lane));
+    };
     this.isDelivered = false;
     try {
-      return await router.call(router.slotOf(this.key), lane, (master, asking) => {
-        this.isDelivered = false;
-        this.master = router.nameOf(master.address);
-        return master.send(command, asking, lane);
-      });
+      return await router.call(router.slotOf(this.key), lane, send);
     } catch (error) {
       if (this.isDelivered && !isRefusal(error)) this.breaks++;
       throw error;
     } finally {
-      if (holder && isCommit) holder.isCommitting = false;
+      if (this.holder && this.isCommit && this.isDelivered) this.holder.owner.commits--;
     }
   }
 
+  private setDelivered(isDelivered: boolean): void {
+    if (this.holder && this.isCommit) this.holder.owner.commits += Number(isDelivered) - Number(this.isDelivered);
+    this.isDelivered = isDelivered;
+  }
+
   /** Returns whether the next try may begin. */
-  private async pause(line: Line<GuardedCall>, failedAt: number, error: unknown): Promise<boolean> {
+  private async pause(line: Line, failedAt: number, error: unknown): Promise<boolean> {
     const length = Math.min(Math.max(MIN_REPEAT_PAUSE_MS, (failedAt - this.calledAt) / 10), MAX_ERROR_PAUSE_MS);
     const due = isStillOpening(error) ? failedAt : failedAt + length;
     if (now() < due && this.mayTryAt(due, error)) await line.bell.pauseUntil(due);
@@ -164,7 +181,7 @@ export class GuardedCall implements Turn {
   }
 
   /** An extension finds the master that works. If that is the silent one, the read was only slow. */
-  private async awaitOtherMaster(line: Line<GuardedCall>, silentAt: number, error: unknown): Promise<boolean> {
+  private async awaitOtherMaster(line: Line, silentAt: number, error: unknown): Promise<boolean> {
     const { holder } = this;
     if (!holder || this.router.hasOneAddress()) return false;
     const isExtended = () => holder.extended !== undefined && holder.extended.asked >= silentAt;
@@ -190,13 +207,21 @@ export class GuardedCall implements Turn {
 
   /** Returns a LostError if the hold has ended, and otherwise the given error. */
   private endReason(cause: unknown): unknown {
-    if (this.holder) return this.holder.endReason() ?? cause;
-    if (!this.router.holders.hasEnded(this.key, this.token)) return cause;
-    return new LostError(`lock ${this.key}: released or lost`, { cause });
+    const { holder, router, key, token } = this;
+    const hasEnded = holder ? holder.isReleased : router.holders.hasEnded(key, token);
+    return holder?.currentLoss() ?? (hasEnded ? new LostError(`lock ${key}: released or lost`, { cause }) : cause);
   }
 
   private onlyReads(): boolean {
     return !this.isCommit && isRead(String(this.command[GUARD_WORDS]));
+  }
+
+  /** Whether a later guard has run that a repeat must not follow. */
+  private isOvertaken(line: Line): boolean {
+    for (let later = this.next; later && later.number <= line.lastRun; later = later.next) {
+      if (later.hasRun && this.conflictsWith(later)) return true;
+    }
+    return false;
   }
 
   /** Whether the result depends on the order of two guards. */

@@ -1,3 +1,7 @@
+import type { LostError } from './errors';
+import type { Line } from './line';
+import type { Owner } from './owner';
+
 /** So many holds are remembered after their end, so that a late guard waits for no server. */
 const MAX_ENDED_HOLDS = 1024;
 
@@ -7,12 +11,12 @@ export interface Holder {
   readonly keys: readonly [string, ...string[]];
   /** When and where the latest extension that has worked was sent. */
   readonly extended?: { asked: number; master: string } | undefined;
-  /** Whether a commit may have run, and no guard or commit has worked since. */
-  isUnconfirmed: boolean;
-  /** Whether a commit has been sent, and has no outcome yet. */
-  isCommitting: boolean;
-  /** Returns a LostError after the loss or the release. */
-  endReason(): Error | undefined;
+  readonly owner: Owner;
+  /** The first guard or commit makes it. */
+  line?: Line | undefined;
+  readonly isReleased: boolean;
+  /** Checks the deadline too. */
+  currentLoss(): LostError | undefined;
   /** Whether the work has been told to stop. */
   isAborted(): boolean;
   extendNow(): void;
@@ -26,6 +30,8 @@ export class Holders {
   /** A ring. */
   private readonly ended: Pick<Holder, 'token' | 'keys'>[] = [];
   private endedCount = 0;
+  /** The lines of the tokens that no holder has, while they are not empty. */
+  readonly otherLines = new Map<string, Line>();
 
   add(holder: Holder): void {
     this.byToken.set(holder.token, [...(this.byToken.get(holder.token) ?? []), holder]);

@@ -129,13 +129,13 @@ class MemoryServer implements Driver {
   }
 
   /** Treats the commands of a commit as guarded ones. */
-  private commit(words: string[]): unknown[] {
+  private async commit(words: string[]): Promise<unknown[]> {
     const replies: unknown[] = [];
     let start = words[0] === 'REPLICAS' ? 2 : 0;
     while (start < words.length) {
       const end = start + 1 + Number(words[start]);
       try {
-        replies.push(this.guard(words.slice(start + 1, end)));
+        replies.push(await this.guard(words.slice(start + 1, end)));
       } catch (cause) {
         if (!isRefusal(cause)) throw cause;
         const text = `HALTED at command ${replies.length + 1}, so only the commands before it have run: ${textOf(cause)}`;

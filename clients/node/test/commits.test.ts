@@ -4,9 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { HaltedError, Locks, LostError, MemoryLocks, UnconfirmedError, type Write } from 'redis-lock-client';
 import { host } from './clients';
-import { aborted, LONG, suite } from './scene';
+import { aborted, eventually, LONG, suite } from './scene';
 
 const BINARY = Buffer.from([0xff, 0, 13, 10]);
+const SLOT = 7629; // of the key `k`
 const numbers = (length: number) => Array.from({ length }, (_, number) => String(number));
 
 /** Refuses the first command with this value, as a cluster does while a slot moves. */
@@ -57,7 +58,10 @@ suite('commits', {
   async 'calls that nobody awaits keep their order, and come before the release'(scene) {
     const { locks, redis } = await scene.simple();
     const calls: Promise<unknown>[] = [];
-    await locks.using('k', (_, token) => {
+    await locks.using('k', async (_, token) => {
+      // The first guard borrows the connection of the commits, until its own has opened.
+      await locks.guard('k', token, 'GET', 'a');
+      await sleep(200);
       for (const number of numbers(100)) {
         const push: Write = ['RPUSH', 'list', number];
         calls.push(number.endsWith('7') ? locks.commit('k', token, [push]) : locks.guard('k', token, ...push));
@@ -65,6 +69,31 @@ suite('commits', {
     });
     await Promise.all(calls);
     assert.deepEqual(await redis.lrange('list', 0, -1), numbers(100));
+  },
+
+  async 'calls after the end of the work do not delay the release'(scene) {
+    const { locks, redis } = await scene.simple();
+    const hold = await locks.acquire('k');
+    const loops = ['commit', 'commit', 'guard', 'guard'].map(async (verb) => {
+      for (let turns = 0; turns < 1000; turns++) {
+        await (verb === 'commit' ? locks.commit('k', hold.token, [['INCR', 'n']]) : locks.guard('k', hold.token, 'INCR', 'n'));
+      }
+    });
+    const ends = loops.map((loop) => assert.rejects(loop, LostError));
+    await hold.release();
+    await Promise.all(ends);
+    assert.ok(Number(await redis.get('n')) < 1000);
+  },
+
+  async 'the loss of an outer lock hides no commit of a nested one'(scene) {
+    const { locks, redis } = await scene.simple();
+    const result = locks.using('outer', { atMost: 1000 }, () =>
+      locks.using('inner', async (_, token) => {
+        await redis.client('PAUSE', 2500, 'WRITE');
+        await locks.commit('inner', token, [['INCR', 'n']]);
+      }),
+    );
+    await assert.rejects(result, UnconfirmedError);
   },
 
   async 'guards keep their order through a restart'(scene) {
@@ -80,6 +109,33 @@ suite('commits', {
     }
     await Promise.all([restart, ...calls]);
     assert.deepEqual(await server.redis.lrange('list', 0, -1), numbers(100));
+  },
+
+  async 'guards keep their order while their slot moves'(scene) {
+    const settings = ['cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`];
+    const [source, target] = [await scene.server(...settings), await scene.server(...settings)];
+    await source.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16382);
+    await target.redis.call('CLUSTER', 'ADDSLOTS', 16383);
+    await source.redis.call('CLUSTER', 'MEET', host, target.port, target.port + 1);
+    for (const { redis } of [source, target]) await eventually('the cluster is up', async () => (await redis.cluster('INFO')).includes('state:ok'));
+    const hold = await (await scene.locks({ port: source.port, kind: 'cluster' })).acquire('k', LONG);
+    await hold.guard('RPUSH', '{k}list', 'first');
+
+    const move = async () => {
+      const [sourceId, targetId] = [await source.redis.cluster('MYID'), await target.redis.cluster('MYID')];
+      await target.redis.call('CLUSTER', 'SETSLOT', SLOT, 'IMPORTING', sourceId);
+      await source.redis.call('CLUSTER', 'SETSLOT', SLOT, 'MIGRATING', targetId);
+      await source.redis.call('MIGRATE', host, target.port, '', 0, 30_000, 'KEYS', 'k', '{k}list');
+      await sleep(20);
+      for (const { redis } of [target, source]) await redis.call('CLUSTER', 'SETSLOT', SLOT, 'NODE', targetId);
+    };
+    const calls: Promise<unknown>[] = [sleep(20).then(move)];
+    for (const number of numbers(2000)) {
+      calls.push(hold.guard('RPUSH', '{k}list', number));
+      if (number.endsWith('0')) await sleep(1);
+    }
+    await Promise.all(calls);
+    assert.deepEqual(await target.redis.lrange('{k}list', 1, -1), numbers(2000));
   },
 
   async 'an abort ends the repeats'(scene) {
@@ -128,16 +184,17 @@ suite('commits, with one client', {
     const guardReply = ([name]: string[]) => {
       if (name === 'LPOP') throw new Error('WRONGTYPE not a list');
       if (name === 'TTL') throw new Error('the connection has closed');
-      return name === 'INCR' ? 1 : undefined;
+      return name === 'INCR' ? Promise.resolve(1) : undefined;
     };
     const locks = new MemoryLocks({ guardReply });
     const { token, signal } = await locks.acquire('k');
     assert.deepEqual(await locks.commit('k', token, [['INCR', 'a'], ['GET', 'b']], { replicas: 2 }), [1, null]);
     await assert.rejects(locks.commit('k', token, [['LPOP', 'a'], ['INCR', 'b']]), HaltedError);
-    await assert.rejects(locks.guard('k', token, 'TTL', 'a'), /has closed/);
+    await assert.rejects(locks.guard('k', token, 'TTL', 'a'), /^Error: the connection/);
+    await assert.rejects(locks.commit('k', token, [['TTL', 'b']]), /^Error: the connection/);
     locks.lose('k');
     await aborted(signal);
     await assert.rejects(locks.commit('k', token, [['INCR', 'c']]), LostError);
-    assert.deepEqual(locks.writes, [['INCR', 'a'], ['GET', 'b'], ['LPOP', 'a'], ['TTL', 'a']]);
+    assert.deepEqual(locks.writes, [['INCR', 'a'], ['GET', 'b'], ['LPOP', 'a'], ['TTL', 'a'], ['TTL', 'b']]);
   },
 }, ['ioredis']);

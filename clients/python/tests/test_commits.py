@@ -127,6 +127,33 @@ def test_a_loss_is_reported_again_after_a_later_success() -> None:
         hold.release()
 
 
+@pytest.mark.parametrize("failure", [redis.ConnectionError(), redis.ResponseError("WRONGTYPE")])
+def test_the_loss_of_an_outer_lock_hides_no_commit_behind_its_cleanup(failure: Exception) -> None:
+    locks = MemoryLocks(guard_reply=Mock(side_effect=failure))
+
+    def work() -> None:
+        with locks.lock("outer") as outer:
+            try:
+                with locks.lock("inner") as inner:
+                    inner.commit(("INCR", "a"))
+            finally:
+                locks.lose("outer")
+                outer.guard("DEL", "b")
+
+    with pytest.raises(Unconfirmed):
+        work()
+
+
+def test_a_read_is_repeated_in_an_except_block(setup: Single) -> None:
+    proxy = setup.proxy()
+    with closing(Locks(redis.Redis(HOST, proxy.port))) as locks, locks.lock("k") as hold:
+        try:
+            raise TimeoutError
+        except TimeoutError:
+            proxy.lose_replies(rb"LOCK\.GUARD", 1)
+            assert hold.guard("GET", "a") is None
+
+
 def test_a_signal_handler_ends_a_read(run: Run) -> None:
     """The library turns the handler's OSError into a ConnectionError."""
     program = run("""

@@ -11,7 +11,6 @@ use crate::router::RawReply;
 use crate::task::MAX_ERROR_PAUSE;
 use crate::validity::Loss;
 use redis::{Arg, Cmd};
-use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, Weak};
 use std::time::Duration;
@@ -33,18 +32,6 @@ const INTERRUPTED: [&str; 2] = ["CLUSTERDOWN", "UNBLOCKED"];
 /// The words of LOCK.GUARD before the guarded command.
 const GUARD_WORDS: usize = 3;
 
-thread_local! {
-    /// Whether this thread has dropped a commit that may have run.
-    static HAS_CUT_COMMIT: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns whether dropping some work has cut a commit short, also one of a nested lock.
-pub(crate) fn cuts_commit(drop_work: impl FnOnce()) -> bool {
-    HAS_CUT_COMMIT.set(false);
-    drop_work();
-    HAS_CUT_COMMIT.get()
-}
-
 pub(crate) struct GuardedCall<'a> {
     hold: &'a Hold,
     /// `Guards` or `Commits`.
@@ -58,7 +45,6 @@ pub(crate) struct GuardedCall<'a> {
     is_replaced: bool,
     /// How many tries were sent on a connection that then broke.
     breaks: u32,
-    has_outcome: bool,
 }
 
 impl<'a> GuardedCall<'a> {
@@ -71,7 +57,6 @@ impl<'a> GuardedCall<'a> {
             master: Mutex::default(),
             is_replaced: false,
             breaks: 0,
-            has_outcome: false,
         }
     }
 
@@ -86,16 +71,19 @@ impl<'a> GuardedCall<'a> {
         }
         // This future is large, so it is stored on the heap.
         let result = Box::pin(self.insist()).await;
-        self.has_outcome = true;
-        match &result {
-            Err(error) if error.kind() == ErrorKind::Lost => hold.validity().lose(Loss::Ended),
-            Err(error) if self.lane == Lane::Commits && self.may_have_run(error) => {
-                hold.set_unconfirmed(true);
-                return result.map_err(Error::into_unconfirmed);
+        let result = result.map_err(|error| match self.lane {
+            Lane::Commits if self.may_have_run(&error) => error.into_unconfirmed(),
+            _ => error,
+        });
+        match result.as_ref().map_err(Error::kind) {
+            Ok(_) => hold.settlement().set_unsettled(false),
+            Err(ErrorKind::Unconfirmed | ErrorKind::Halted) => {
+                hold.settlement().set_unsettled(true)
             }
-            Err(error) if error.kind() != ErrorKind::Halted => {}
-            _ => hold.set_unconfirmed(false),
+            Err(ErrorKind::Lost) => hold.validity().lose(Loss::Ended),
+            Err(_) => {}
         }
+        self.set_delivered(false);
         result
     }
 
@@ -131,7 +119,7 @@ impl<'a> GuardedCall<'a> {
             if router.memory().is_some() || !self.repeat_rule(&error) {
                 return Err(error);
             }
-            self.is_delivered.store(false, Ordering::Relaxed);
+            self.set_delivered(false);
             self.is_replaced = false;
             let age = BootTime::now().0.saturating_sub(called.0);
             let pause = (age / 10).clamp(MIN_REPEAT_PAUSE, MAX_ERROR_PAUSE);
@@ -157,20 +145,24 @@ impl<'a> GuardedCall<'a> {
         };
         let silence = Notify::new();
         let on_send = &|connection: Weak<Connection>| {
-            self.is_delivered.store(true, Ordering::Relaxed);
+            self.set_delivered(true);
             if let Some(connection) = connection.upgrade() {
                 lock(&self.master).clone_from(&connection.address);
             }
         };
         let route = Route {
             on_send,
-            on_unsent: &|| self.is_delivered.store(false, Ordering::Relaxed),
+            on_unsent: &|| self.set_delivered(false),
             on_silence: &|| silence.notify_one(),
             ..hold.settings().route(self.lane)
         };
         let give_up = async {
-            hold.validity().lost().await;
-            let end = BootTime::now() + LAST_REPLY_TIME;
+            let loss = hold.validity().lost().await;
+            let mut end = BootTime::now() + LAST_REPLY_TIME;
+            // The release waits for a commit until the lease ends.
+            if loss == Loss::Released && self.lane == Lane::Commits {
+                end = end.max(hold.validity().end());
+            }
             sleep_awake(|| end).await;
         };
         let (text, is_replaced) = tokio::select! {
@@ -201,17 +193,25 @@ impl<'a> GuardedCall<'a> {
         self.is_delivered.load(Ordering::Relaxed)
     }
 
+    fn set_delivered(&self, is_delivered: bool) {
+        let has_changed = self.is_delivered.swap(is_delivered, Ordering::Relaxed) != is_delivered;
+        if has_changed && self.lane == Lane::Commits {
+            self.hold.settlement().count(is_delivered);
+        }
+    }
+
     fn only_reads(&self) -> bool {
         let name = self.command.args_iter().nth(GUARD_WORDS);
         self.lane == Lane::Guards && matches!(name, Some(Arg::Simple(name)) if is_read(name))
     }
 }
 
+/// A commit that is dropped before its outcome may have run.
 impl Drop for GuardedCall<'_> {
     fn drop(&mut self) {
-        if self.lane == Lane::Commits && !self.has_outcome && self.is_delivered() {
-            self.hold.set_unconfirmed(true);
-            HAS_CUT_COMMIT.set(true);
+        if self.lane == Lane::Commits && self.is_delivered() {
+            self.hold.settlement().set_unsettled(true);
+            self.set_delivered(false);
         }
     }
 }

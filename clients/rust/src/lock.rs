@@ -7,7 +7,9 @@ use crate::error::Error;
 use crate::local_queue::Turn;
 use crate::master::{Lane, Route};
 use crate::owner::Owner;
+use crate::settlement::Settlement;
 use redis::Cmd;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -45,6 +47,8 @@ pub struct Lock {
     pub(crate) name: Option<String>,
     /// The keys of the holds from which this lock was made.
     pub(crate) enclosing: Vec<(Vec<u8>, Mode)>,
+    /// That of the holds from which this lock was made.
+    pub(crate) settlement: Option<Arc<Settlement>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +84,7 @@ impl Client {
             at_most: Duration::MAX,
             name: None,
             enclosing: Vec::new(),
+            settlement: None,
         }
     }
 }

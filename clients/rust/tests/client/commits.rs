@@ -1,7 +1,7 @@
 //! Tests what `commit` adds in Rust. `clients/conformance` has the outcomes and the repeats.
 
 use super::support::Server;
-use super::{KEY, LONG, kind_of, seat};
+use super::{KEY, LONG, WAIT, kind_of, seat};
 use redis::{Cmd, Value};
 use redis_lock_client::{Error, ErrorKind, Hold, MemoryLocks};
 use std::time::Duration;
@@ -53,6 +53,34 @@ async fn the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed() {
         outer.lock("inner").ttl(LONG).run(work).await
     };
     assert_eq!(kind_of(outer.run(work).await), Some(ErrorKind::Unconfirmed));
+}
+
+#[tokio::test]
+async fn a_loss_during_the_cleanup_hides_no_halt_of_a_nested_lock() {
+    let server = Server::start();
+    let mut client = server.client();
+    let work = async |outer: Hold| {
+        let commands = [Cmd::set("count", "text"), increment()];
+        let result =
+            outer.lock("inner").run(async |it| it.commit::<()>(&commands, None).await).await;
+        client.say("DEL seat:42");
+        tokio::time::sleep(WAIT).await;
+        result
+    };
+    assert_eq!(kind_of(seat(server.port()).run(work).await), Some(ErrorKind::Unconfirmed));
+}
+
+#[tokio::test]
+async fn a_commit_outlasts_the_wait_for_its_release() -> Result<(), Error> {
+    let server = Server::start();
+    let guard = seat(server.port()).acquire().await?;
+    let hold = Hold::clone(&guard);
+    server.client().say("CLIENT PAUSE 2000 WRITE");
+    let commands = [increment()];
+    let (replies, _) =
+        tokio::join!(biased; hold.commit::<(i64,)>(&commands, None), guard.release());
+    assert_eq!(replies?, (1,));
+    Ok(())
 }
 
 #[tokio::test]

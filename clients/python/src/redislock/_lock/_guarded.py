@@ -91,10 +91,10 @@ def commit(request: Request, commands: Sequence[Sequence[Word]], replicas: int |
     call = yield from _insist(request, _CommitTry, words)
     error = call.error
     if error and code(error) == "HALTED":
-        request.is_unconfirmed = False
+        request.owner.is_unsettled = True
         raise Halted(str(error)) from error
     if error and _may_have_run(call, error):
-        request.is_unconfirmed = True
+        request.owner.is_unsettled = True
         raise Unconfirmed(f"the commit under {request.label} may have run: {describe(error)}") from error
     if error and lacks_module(error):
         raise LockError(NO_COMMIT) from error
@@ -107,7 +107,7 @@ def _result(request: Request, call: Call) -> Any:
             request.lease.lose(GONE)
         check(request)
         raise call.error
-    request.is_unconfirmed = False
+    request.owner.is_unsettled = False
     return call.reply
 
 
@@ -166,7 +166,7 @@ def _send(request: Request, call: _Try) -> Steps[Call]:
         check(request)  # This comes second, so that a release in another thread either waits or is seen.
         return (yield from send(request, call, direct=size < LARGE))
     except GeneratorExit:  # The caller was cancelled or interrupted.
-        request.is_unconfirmed |= call.is_delivered
+        request.owner.is_unsettled |= call.is_delivered
         raise
     finally:
         request.commits.discard(call)

@@ -42,6 +42,8 @@ class Owner:
     Two requests of one owner for one key would share a hold, and CANCEL bars an owner from a key.
     """
 
+    is_unsettled = False  # a commit is unconfirmed or halted, and no guard or commit has worked since
+
     def __init__(self, name: bytes, keys: Sequence[bytes]) -> None:
         self.name = name
         self.listeners: set[Listener] = set()

@@ -44,6 +44,8 @@ final class GuardedCall {
     private final double calledAt = Loop.now();
     /** How many tries were sent on a connection that then broke. Only the loop uses it. */
     private int breaks;
+    /** Whether a socket has the latest try, so that the owner counts a commit. Only the loop uses it. */
+    private boolean isCounted;
     /** Where the latest try went. Only the loop uses it. */
     private @Nullable Master master;
 
@@ -113,7 +115,7 @@ final class GuardedCall {
     /** Returns the outcome of the last try. Throws if the hold has ended, and the command has not run. */
     private Reply insist(String subject) {
         while (true) {
-            hold.check();
+            hold.requireHeld();
             long token = hold.token(); // A downgrade can replace the token between two tries.
             var outcome = new CompletableFuture<Tried>();
             router.loop.run(() -> send(token, outcome::complete));
@@ -139,16 +141,29 @@ final class GuardedCall {
         Master.Lane lane = isCommit ? Master.Lane.COMMIT : Master.Lane.COMMAND;
         Router.Sender sender = (to, asking, next) -> {
             master = to;
-            to.send(Connection.command(all, asking), lane, next);
+            setDelivered(false);
+            Connection.Operation command = Connection.command(all, asking);
+            Connection.Operation tracked = socket -> {
+                setDelivered(true);
+                return command.apply(socket);
+            };
+            to.send(tracked, lane, next);
         };
         if (isCommit) lease.release.onCommitStart();
         router.call(request.slot, lane, sender, reply -> {
             if (reply.wasSent() && !reply.isFromServer()) breaks++;
-            if (!reply.failed() || reply.is("HALTED")) lease.isUnconfirmed = false;
-            else if (isCommit && isUnconfirmed(reply)) lease.isUnconfirmed = true;
+            if (!reply.failed()) request.owner.isUnsettled = false;
+            else if (isCommit && (reply.is("HALTED") || isUnconfirmed(reply))) request.owner.isUnsettled = true;
+            setDelivered(false);
             if (isCommit) lease.release.onCommitEnd();
             then.accept(new Tried(reply, repeatRule(reply), master));
         });
+    }
+
+    /** Runs in the loop. */
+    private void setDelivered(boolean isDelivered) {
+        if (isCommit && isDelivered != isCounted) lease.request.owner.commits.addAndGet(isDelivered ? 1 : -1);
+        isCounted = isDelivered;
     }
 
     /** Returns whether the next try may begin. */

@@ -8,6 +8,7 @@ import java.util.HashSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import org.jspecify.annotations.Nullable;
 
@@ -27,6 +28,11 @@ final class Owner {
     final String name;
     /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
     final Set<String> keys = new HashSet<>();
+
+    /** Whether a commit is unconfirmed or halted, and no guard or commit has worked since. */
+    volatile boolean isUnsettled;
+    /** The commits that were sent, and have no outcome yet. */
+    final AtomicInteger commits = new AtomicInteger();
 
     private Owner(String name) {
         this.name = name;

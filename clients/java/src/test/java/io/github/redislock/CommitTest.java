@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -54,6 +55,31 @@ class CommitTest extends Scene {
         });
         Throwable error = assertThrows(ExecutionException.class, result::get).getCause();
         assertEquals(2, assertInstanceOf(HaltedException.class, error).commandNumber());
+    }
+
+    @Test
+    void theLossOfAnOuterLockHidesNoCommitOfANestedOne() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Hold outer = closeLater(Locks.connect(proxy.uri())).acquire("outer", LONG);
+        Hold inner = outer.acquire("inner");
+        proxy.losesReplyTo.set("LOCK.COMMIT");
+        assertThrows(UnconfirmedException.class, () -> inner.commit(INCREMENT));
+        server.call("DEL", "outer");
+        assertThrows(UnconfirmedException.class, () -> outer.guard("GET", "count"));
+        assertThrows(UnconfirmedException.class, outer::check);
+        assertThrows(UnconfirmedException.class, outer::close);
+        inner.guard("GET", "count");
+        assertThrows(LockLostException.class, outer::check);
+    }
+
+    @Test
+    void aLossHidesNoCommitOfAnotherThread() throws Exception {
+        Hold hold = locks.acquire("k", LONG.withAtMost(Duration.ofSeconds(2)));
+        server.call("CLIENT", "PAUSE", 10_000, "WRITE");
+        var commit = new Task<>(() -> assertThrows(UnconfirmedException.class, () -> hold.commit(INCREMENT)));
+        hold.lost().get();
+        assertThrows(UnconfirmedException.class, hold::close);
+        commit.get();
     }
 
     @Test
