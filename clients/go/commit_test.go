@@ -89,6 +89,32 @@ func TestALossHidesNoHalt(t *testing.T) {
 	}
 }
 
+func TestALossHidesNoNestedCommitOfAnotherGoroutine(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
+	hasRun, mayReturn := make(chan error), make(chan struct{})
+	defer close(mayReturn)
+	client.AddHook(commitHook{send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		hasRun <- next(ctx, cmd)
+		<-mayReturn
+		return io.EOF
+	}})
+	locks := closing(t, redislock.New(client))
+	err := locks.Do(t.Context(), "outer", func(ctx context.Context, _ int64) error {
+		go locks.Do(ctx, "inner", func(ctx context.Context, token int64) error {
+			_, err := locks.Commit(ctx, "inner", token, increment)
+			return err
+		})
+		check(t, <-hasRun)
+		expectLoss(t, s, ctx, "outer")
+		return ctx.Err()
+	})
+	if !errors.Is(err, redislock.ErrUnconfirmed) || errors.Is(err, redislock.ErrLost) {
+		t.Error(err)
+	}
+}
+
 func TestTheEndOfTheContextEndsTheRepeats(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)

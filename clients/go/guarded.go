@@ -182,6 +182,8 @@ func (g *guarded) send(ctx context.Context) try {
 	if g.isCommit() && g.hold != nil {
 		g.hold.commits.Add(1)
 		defer g.hold.commits.Add(-1)
+		g.hold.owner.commits.Add(1)
+		defer g.hold.owner.commits.Add(-1)
 	}
 	asked := ro.now()
 	t := ro.awaitGuardTurn(ctx, g.key)

@@ -125,14 +125,20 @@ export class GuardedCall implements Turn {
       try {
         const reply = await this.sendOnce(line);
         line.trouble = undefined;
+        if (this.travelsAlone && !this.isCommit) line.resume();
         return reply;
       } catch (error) {
         const verdict = this.repeatRule(error);
         line.trouble = verdict === 'fail' ? undefined : error;
         if (verdict === 'fail') throw error;
         const failedAt = now();
-        await line.reenter(this);
+        await line.awaitRepeat(this, verdict === 'repeat' && !this.isCommit);
         if (this.isOvertaken(line)) throw error;
+        // A resumed guard must leave at once, or later calls would overtake it.
+        if (!this.travelsAlone) {
+          if (this.mayTryAt(now(), error)) continue;
+          throw this.endReason(error);
+        }
         const isDue = verdict === 'repeat' ? this.pause(line, failedAt, error) : this.awaitOtherMaster(line, failedAt, error);
         if (!(await isDue)) throw this.endReason(error);
       }
@@ -154,7 +160,7 @@ export class GuardedCall implements Turn {
       const isInOrder = this.travelsAlone || (!isRedirected && line.mayFollow(this, this.master));
       isRedirected = true;
       if (isInOrder) return master.send(command, asking, lane);
-      return line.reenter(this).then(() => master.send(command, asking, lane));
+      return line.awaitWayTo(this, this.master).then(() => master.send(command, asking, lane));
     };
     this.isDelivered = false;
     try {

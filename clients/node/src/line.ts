@@ -8,9 +8,19 @@ export interface Turn {
   travelsAlone: boolean;
 }
 
+interface Waiter {
+  turn: Turn;
+  admit: () => void;
+  /** Where its command will go, if that is known. */
+  master?: string;
+  /** Whether it travels alone only until an earlier repeat has worked. */
+  mayResume?: boolean;
+}
+
 /**
  * Keeps the guards and commits of one hold in the order of their calls. Guards share a connection, so they need not wait
  * for each other. A commit uses another connection, and a repeat could be overtaken. So those two travel alone.
+ * Guards for another master, as after a redirection, wait until the earlier ones have returned.
  */
 export class Line {
   /** The pause before a repeat. Only the turn that travels alone uses it. */
@@ -26,7 +36,7 @@ export class Line {
   private running = 0;
   private isRunningAlone = false;
   /** In the order of their numbers. */
-  private readonly waiting: { turn: Turn; admit: () => void }[] = [];
+  private readonly waiting: Waiter[] = [];
   private onEmpty = ignore;
 
   get isEmpty(): boolean {
@@ -50,15 +60,20 @@ export class Line {
     return master === this.master;
   }
 
-  /** Puts a turn that has left too early, or whose try has failed, back at its place. */
-  reenter(turn: Turn): Promise<void> {
+  /** Lets the turn wait until its command can go to this master. */
+  awaitWayTo(turn: Turn, master: string): Promise<void> {
+    return new Promise((admit) => this.putBack({ turn, admit, master }));
+  }
+
+  /** Lets a turn whose try has failed wait until it is first. */
+  awaitRepeat(turn: Turn, mayResume: boolean): Promise<void> {
     turn.travelsAlone = true;
-    this.running--;
-    return new Promise((admit) => {
-      const later = this.waiting.findIndex((other) => other.turn.number > turn.number);
-      this.waiting.splice(later < 0 ? this.waiting.length : later, 0, { turn, admit });
-      this.advance();
-    });
+    return new Promise((admit) => this.putBack({ turn, admit, mayResume }));
+  }
+
+  /** A repeat has worked, so the others can travel together again. */
+  resume(): void {
+    for (const { turn, mayResume } of this.waiting) if (mayResume) turn.travelsAlone = false;
   }
 
   leave(): void {
@@ -77,20 +92,30 @@ export class Line {
     });
   }
 
-  private hasRoomFor(turn: Turn): boolean {
-    return this.running === 0 || !(this.isRunningAlone || turn.travelsAlone);
+  private putBack(waiter: Waiter): void {
+    this.running--;
+    // Replies come in order, so the place is mostly at the end.
+    let place = this.waiting.length;
+    while ((this.waiting[place - 1]?.turn.number ?? 0) > waiter.turn.number) place--;
+    this.waiting.splice(place, 0, waiter);
+    this.advance();
   }
 
-  private start(turn: Turn): void {
-    if (this.running === 0) this.master = undefined;
+  private hasRoomFor(turn: Turn, master?: string): boolean {
+    if (this.running === 0) return true;
+    return !this.isRunningAlone && !turn.travelsAlone && (master === undefined || master === this.master);
+  }
+
+  private start(turn: Turn, master?: string): void {
+    if (this.running === 0) this.master = master;
     this.running++;
     this.isRunningAlone = turn.travelsAlone;
   }
 
   private advance(): void {
-    for (let [next] = this.waiting; next && this.hasRoomFor(next.turn); [next] = this.waiting) {
+    for (let [next] = this.waiting; next && this.hasRoomFor(next.turn, next.master); [next] = this.waiting) {
       this.waiting.shift();
-      this.start(next.turn);
+      this.start(next.turn, next.master);
       next.admit();
     }
   }

@@ -180,6 +180,27 @@ suite('commits, with one client', {
     await hold.release();
   },
 
+  async 'repeats travel together once the first has worked'() {
+    let isMoving = true;
+    let underWay = 0;
+    let most = 0;
+    const guardReply = async () => {
+      if (isMoving) throw new Error('TRYAGAIN for a moment');
+      most = Math.max(most, ++underWay);
+      await sleep(1);
+      underWay--;
+    };
+    const locks = new MemoryLocks({ guardReply });
+    const hold = await locks.acquire('k');
+    const calls = numbers(10).map((number) => hold.guard('RPUSH', 'list', number));
+    await eventually('all are refused', () => locks.writes.length >= 10);
+    isMoving = false;
+    await Promise.all(calls);
+    assert.deepEqual(locks.writes.slice(-10).map((words) => words[2]), numbers(10));
+    assert.equal(most, 9);
+    await hold.release();
+  },
+
   async 'in memory'() {
     const guardReply = ([name]: string[]) => {
       if (name === 'LPOP') throw new Error('WRONGTYPE not a list');

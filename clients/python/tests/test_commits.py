@@ -64,7 +64,8 @@ def test_a_loss_hides_no_halt(server: Server) -> None:
     assert pickle.loads(pickle.dumps(halted.value)).command_number == 2
 
 
-async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Single) -> None:
+@pytest.mark.parametrize("is_shielded", [False, True])
+async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Single, is_shielded: bool) -> None:
     proxy = setup.proxy()
     proxy.slow_after, proxy.delay_s = rb"LOCK\.COMMIT", 30
     locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
@@ -73,10 +74,14 @@ async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Sing
         eventually("the commit runs", lambda: setup.server.call("EXISTS", "count"))
         setup.server.call("DEL", "outer")
 
-    async def work() -> None:
-        async with locks.lock("outer"), locks.lock("inner") as hold:
+    async def inner_work() -> None:
+        async with locks.lock("inner") as hold:
             await asyncio.sleep(0.5)  # The subscription begins.
             await asyncio.gather(hold.commit(("INCR", "count")), asyncio.to_thread(break_outer_lock))
+
+    async def work() -> None:
+        async with locks.lock("outer"):
+            await (asyncio.shield(inner_work()) if is_shielded else inner_work())
 
     with pytest.raises(Unconfirmed, match="outer"):
         await work()

@@ -162,14 +162,14 @@ def _send(request: Request, call: _Try) -> Steps[Call]:
     if not isinstance(call, _CommitTry):
         return (yield from send(request, call, direct=size < LARGE))
     try:
-        request.commits.add(call)
+        request.owner.commits[call] = request
         check(request)  # This comes second, so that a release in another thread either waits or is seen.
         return (yield from send(request, call, direct=size < LARGE))
     except GeneratorExit:  # The caller was cancelled or interrupted.
         request.owner.is_unsettled |= call.is_delivered
         raise
     finally:
-        request.commits.discard(call)
+        request.owner.commits.pop(call, None)
 
 
 def _pause(request: Request, end: float) -> Steps[bool]:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Protocol
 
+from .._net._call import Call
 from .._net._client import Address
 
 # A message names only the owner, so all its requests ask the server again. The limit keeps that cost linear.
@@ -47,6 +48,7 @@ class Owner:
     def __init__(self, name: bytes, keys: Sequence[bytes]) -> None:
         self.name = name
         self.listeners: set[Listener] = set()
+        self.commits: dict[Call, Listener] = {}  # those that are under way, with their requests
         # Each reserved key leads to the list of keys of its request. The identity of that list tells requests apart.
         self._keys = dict.fromkeys(keys, keys)
 
