@@ -152,23 +152,28 @@ export class GuardedCall implements Turn {
     const lane: Lane = this.isCommit
       ? { kind: 'request', topic: `commit ${this.holdName()}`, wantsBuffers, beforeSending }
       : { kind: 'guard', topic: String(this.token), wantsBuffers, beforeSending };
-    let isRedirected = false;
+    let isRouted = false;
     const send = (master: Master, asking: boolean) => {
       this.setDelivered(false);
       this.master = router.nameOf(master.address);
       // Guards on the way to another master can be redirected too, and would arrive later.
-      const isInOrder = this.travelsAlone || (!isRedirected && line.mayFollow(this, this.master));
-      isRedirected = true;
-      if (isInOrder) return master.send(command, asking, lane);
-      return line.awaitWayTo(this, this.master).then(() => master.send(command, asking, lane));
+      const isInOrder = this.travelsAlone || (!isRouted && line.mayFollow(this, this.master));
+      const sendNow = () => master.send(command, asking, lane);
+      const reply = isInOrder ? sendNow() : line.awaitWayTo(this, this.master).then(sendNow);
+      if (!isRouted) line.endRouting();
+      isRouted = true;
+      return reply;
     };
     this.isDelivered = false;
+    while (line.isRouting) await line.awaitWayTo(this);
+    line.isRouting = true;
     try {
       return await router.call(router.slotOf(this.key), lane, send);
     } catch (error) {
       if (this.isDelivered && !isRefusal(error)) this.breaks++;
       throw error;
     } finally {
+      if (!isRouted) line.endRouting();
       if (this.holder && this.isCommit && this.isDelivered) this.holder.owner.commits--;
     }
   }

@@ -12,7 +12,7 @@ interface Waiter {
   turn: Turn;
   admit: () => void;
   /** Where its command will go, if that is known. */
-  master?: string;
+  master?: string | undefined;
   /** Whether it travels alone only until an earlier repeat has worked. */
   mayResume?: boolean;
 }
@@ -31,10 +31,14 @@ export class Line {
   lastRun = 0;
   /** The latest call, while the line is not empty. */
   last: Turn | undefined;
+  /** Whether a turn is looking for its master, which can take a lookup. Later turns must not pass it. */
+  isRouting = false;
   /** Where the commands that are under way were sent. */
   private master: string | undefined;
   private running = 0;
   private isRunningAlone = false;
+  /** Whether nobody is admitted until the next microtask, because turns have just been admitted or put back. */
+  private isWaking = false;
   /** In the order of their numbers. */
   private readonly waiting: Waiter[] = [];
   private onEmpty = ignore;
@@ -46,7 +50,7 @@ export class Line {
   /** Returns nothing if the turn may go at once. Its command then leaves before the caller goes on. */
   enter(turn: Turn): Promise<void> | undefined {
     this.last = turn;
-    if (this.waiting.length > 0 || !this.hasRoomFor(turn)) {
+    if (this.waiting.length > 0 || this.isWaking || !this.hasRoomFor(turn)) {
       return new Promise((admit) => this.waiting.push({ turn, admit }));
     }
     this.start(turn);
@@ -60,8 +64,13 @@ export class Line {
     return master === this.master;
   }
 
-  /** Lets the turn wait until its command can go to this master. */
-  awaitWayTo(turn: Turn, master: string): Promise<void> {
+  endRouting(): void {
+    this.isRouting = false;
+    this.advance();
+  }
+
+  /** Lets the turn wait until its command can go to this master, or until it may look for one. */
+  awaitWayTo(turn: Turn, master?: string): Promise<void> {
     return new Promise((admit) => this.putBack({ turn, admit, master }));
   }
 
@@ -98,10 +107,11 @@ export class Line {
     let place = this.waiting.length;
     while ((this.waiting[place - 1]?.turn.number ?? 0) > waiter.turn.number) place--;
     this.waiting.splice(place, 0, waiter);
-    this.advance();
+    this.advanceSoon();
   }
 
   private hasRoomFor(turn: Turn, master?: string): boolean {
+    if (this.isRouting) return false;
     if (this.running === 0) return true;
     return !this.isRunningAlone && !turn.travelsAlone && (master === undefined || master === this.master);
   }
@@ -112,11 +122,24 @@ export class Line {
     this.isRunningAlone = turn.travelsAlone;
   }
 
+  /** Promises go on in the order of their admissions only if each already has its continuation. */
+  private advanceSoon(): void {
+    if (this.isWaking) return;
+    this.isWaking = true;
+    void Promise.resolve().then(() => {
+      this.isWaking = false;
+      this.advance();
+    });
+  }
+
   private advance(): void {
+    if (this.isWaking) return;
+    const before = this.running;
     for (let [next] = this.waiting; next && this.hasRoomFor(next.turn, next.master); [next] = this.waiting) {
       this.waiting.shift();
       this.start(next.turn, next.master);
       next.admit();
     }
+    if (this.running > before) this.advanceSoon();
   }
 }

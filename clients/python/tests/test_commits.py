@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+from collections.abc import Awaitable
 from contextlib import closing
 from typing import Any
 from unittest.mock import Mock
@@ -16,6 +17,11 @@ from setups import HOST, Sentinel, Single
 from redislock import AsyncLocks, AsyncMemoryLocks, Halted, LockLost, Locks, MemoryLocks, Unconfirmed
 
 BINARY = b"\xff\x00\r\n"
+
+
+def shielded(work: Awaitable[object]) -> Awaitable[object]:
+    """Takes the error of the abandoned work too, which would otherwise be logged during a later test."""
+    return asyncio.shield(asyncio.gather(work, return_exceptions=True))
 
 
 def test_replies_and_binary_values(server: Server) -> None:
@@ -81,7 +87,7 @@ async def test_the_loss_of_an_outer_lock_leaves_a_commit_unconfirmed(setup: Sing
 
     async def work() -> None:
         async with locks.lock("outer"):
-            await (asyncio.shield(inner_work()) if is_shielded else inner_work())
+            await (shielded(inner_work()) if is_shielded else inner_work())
 
     with pytest.raises(Unconfirmed, match="outer"):
         await work()
@@ -98,7 +104,7 @@ async def test_a_loss_hides_no_unconfirmed_commit(setup: Single, way: str) -> No
             if way == "shield":
                 proxy.slow_after, proxy.delay_s = rb"LOCK\.COMMIT", 30
                 asyncio.get_running_loop().call_later(0.5, setup.server.call, "DEL", "k")
-                await asyncio.shield(hold.commit(("INCR", "count")))
+                await shielded(hold.commit(("INCR", "count")))
             try:
                 proxy.lose_replies(rb"LOCK\.COMMIT", 1)
                 await hold.commit(("INCR", "count"))
