@@ -30,7 +30,7 @@ suite('programs with ioredis', {
     await server.free('account:{7}');
     assert.equal(await program.ended, 0, program.output);
     assert.equal(await server.redis.get('account:{7}:balance'), '50');
-    assert.equal(await countGuards(server), 10 + 10, 'each job reads and writes with guard');
+    assert.equal(await countGuards(server), 10, 'each job reads with guard, and writes with commit');
   },
 }, ['ioredis']);
 
@@ -52,7 +52,7 @@ suite('programs with node-redis', {
     await eventually('it leaves before its wait ends', async () => !(await server.info('seat:{1}', 'waiters')), 4000);
     await server.free('seat:{1}');
     assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
-    assert.equal(await countGuards(server), 4 + 1, 'each request reads with guard, and one writes');
+    assert.equal(await countGuards(server), 4, 'each request reads with guard, and writes with commit');
     assert.equal(await server.redis.get('seat:{1}:guest'), 'alice', 'the data is in the slot of its lock');
   },
 }, ['node-redis']);

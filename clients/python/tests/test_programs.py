@@ -106,7 +106,7 @@ def slow():
     with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
         python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
         eventually("all deposits arrive", lambda: server.call("GET", "account:{7}:balance") == "30")
-        assert count_guards(server) == 30 + 30, "each task reads and writes with guard"
+        assert count_guards(server) == 30, "each task reads with guard, and writes with commit"
         python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
         eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
         worker.terminate()
@@ -144,7 +144,7 @@ async def start_leader():
         ThreadPoolExecutor(10) as guests,
     ):
         assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
-        assert count_guards(server) == 10 + 1, "each request reads with guard, and one writes"
+        assert count_guards(server) == 10, "each request reads with guard, and writes with commit"
         assert server.call("GET", "seat:{1}:guest") == "alice", "the data is in the slot of its lock"
         assert post("/lead") == 200
         eventually("a background task holds a lock", lambda: server.call("EXISTS", "leader"))
