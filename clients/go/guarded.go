@@ -206,7 +206,11 @@ func (g *guarded) send(ctx context.Context) try {
 	if isDelivered && isBroken(err) {
 		g.breaks++
 	}
-	return try{cmd: cmd, err: err, asked: asked, master: master, isDelivered: isDelivered}
+	outcome := try{cmd: cmd, err: err, asked: asked, master: master, isDelivered: isDelivered}
+	if g.isCommit() && err != nil && (code(err) == "HALTED" || outcome.mayHaveRun()) {
+		g.setUnsettled(true) // before the commit leaves the count, so that a release sees one of the two
+	}
+	return outcome
 }
 
 // explain returns the error of a call whose last try has failed.

@@ -2,7 +2,7 @@
 
 import { exists, getKeyIndexes } from '@ioredis/commands';
 import type { Command } from './drivers/driver';
-import { hasCode, isRefusal, isStillOpening, LostError } from './errors';
+import { hasCode, isRefusal, isStillOpening, LockError, LostError } from './errors';
 import type { Holder } from './holders';
 import { Line, type Turn } from './line';
 import type { Lane, Master } from './master';
@@ -158,14 +158,16 @@ export class GuardedCall implements Turn {
       this.master = router.nameOf(master.address);
       // Guards on the way to another master can be redirected too, and would arrive later.
       const isInOrder = this.travelsAlone || (!isRouted && line.mayFollow(this, this.master));
-      const sendNow = () => master.send(command, asking, lane);
-      const reply = isInOrder ? sendNow() : line.awaitWayTo(this, this.master).then(sendNow);
+      const sendLater = () => {
+        if (this.isOvertaken(line)) throw new LockError(`lock ${this.key}: not sent, because a later guard has run first`);
+        return master.send(command, asking, lane);
+      };
+      const reply = isInOrder ? master.send(command, asking, lane) : line.awaitWayTo(this, this.master).then(sendLater);
       if (!isRouted) line.endRouting();
       isRouted = true;
       return reply;
     };
     this.isDelivered = false;
-    while (line.isRouting) await line.awaitWayTo(this);
     line.isRouting = true;
     try {
       return await router.call(router.slotOf(this.key), lane, send);

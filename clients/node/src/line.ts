@@ -12,7 +12,7 @@ interface Waiter {
   turn: Turn;
   admit: () => void;
   /** Where its command will go, if that is known. */
-  master?: string | undefined;
+  master?: string;
   /** Whether it travels alone only until an earlier repeat has worked. */
   mayResume?: boolean;
 }
@@ -69,8 +69,8 @@ export class Line {
     this.advance();
   }
 
-  /** Lets the turn wait until its command can go to this master, or until it may look for one. */
-  awaitWayTo(turn: Turn, master?: string): Promise<void> {
+  /** Lets the turn wait until its command can go to this master. */
+  awaitWayTo(turn: Turn, master: string): Promise<void> {
     return new Promise((admit) => this.putBack({ turn, admit, master }));
   }
 
@@ -139,6 +139,7 @@ export class Line {
       this.waiting.shift();
       this.start(next.turn, next.master);
       next.admit();
+      if (next.master === undefined) break; // It may need a lookup, which the next turn must not pass.
     }
     if (this.running > before) this.advanceSoon();
   }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { HaltedError, Locks, LostError, MemoryLocks, UnconfirmedError, type Write } from 'redis-lock-client';
 import { host } from './clients';
-import { aborted, eventually, LONG, suite } from './scene';
+import { aborted, eventually, LONG, suite, times } from './scene';
 
 const BINARY = Buffer.from([0xff, 0, 13, 10]);
 const SLOT = 7629; // of the key `k`
@@ -162,6 +162,18 @@ suite('commits, with one client', {
     const locks = new Locks(client, { ttl: LONG });
     await locks.using('k', (_, token) => locks.commit('k', token, [['MSET', 'a', 'b', 'c', 'd'], ['RENAME', 'a', 'e']]));
     assert.deepEqual((await redis.keys('*')).sort(), ['app:c', 'app:e']);
+  },
+
+  async 'a burst of guards during a lookup leaves time for extensions'(scene) {
+    const { port, redis } = await scene.server('cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`);
+    await redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383);
+    await eventually('the cluster is up', async () => (await redis.cluster('INFO')).includes('state:ok'));
+    const hold = await (await scene.locks({ port, kind: 'cluster' })).acquire('k', 15_000);
+    await hold.guard('GET', '{k}data');
+    await redis.call('CLIENT', 'KILL', 'TYPE', 'normal');
+    await sleep(20);
+    await times(5000, () => hold.guard('GET', '{k}data'));
+    await hold.release();
   },
 
   async 'a guard is not repeated after a later one for its key'() {

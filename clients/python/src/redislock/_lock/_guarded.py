@@ -91,10 +91,8 @@ def commit(request: Request, commands: Sequence[Sequence[Word]], replicas: int |
     call = yield from _insist(request, _CommitTry, words)
     error = call.error
     if error and code(error) == "HALTED":
-        request.owner.is_unsettled = True
         raise Halted(str(error)) from error
     if error and _may_have_run(call, error):
-        request.owner.is_unsettled = True
         raise Unconfirmed(f"the commit under {request.label} may have run: {describe(error)}") from error
     if error and lacks_module(error):
         raise LockError(NO_COMMIT) from error
@@ -164,7 +162,11 @@ def _send(request: Request, call: _Try) -> Steps[Call]:
     try:
         request.owner.commits[call] = request
         check(request)  # This comes second, so that a release in another thread either waits or is seen.
-        return (yield from send(request, call, direct=size < LARGE))
+        outcome = yield from send(request, call, direct=size < LARGE)
+        error = outcome.error
+        if error and (code(error) == "HALTED" or _may_have_run(outcome, error)):
+            request.owner.is_unsettled = True
+        return outcome
     except GeneratorExit:  # The caller was cancelled or interrupted.
         request.owner.is_unsettled |= call.is_delivered
         raise
