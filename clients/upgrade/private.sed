@@ -82,3 +82,6 @@ s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
 # TIMING: This helper of Java closes all connections. It now waits until they are idle, so that it breaks no opening.
 /private void closeConnections(Proxy proxy, int openingMs)/a\
         eventually("the package is idle", () -> server.redis().clientList().split(" idle=[01] ").length == 2);
+
+# ASSERTION: This test of Python forbids new public names. It now checks that each released name keeps its module.
+s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.items() >= expected.items()/
