@@ -94,16 +94,8 @@ func (g *guarded) insist(ctx context.Context) try {
 	}
 	last := g.send(ctx)
 	_, isInMemory := g.client.redis.(*memoryServer) // An error of the test's function reaches the caller at once.
-	if last.err == nil || isInMemory || g.repeatRule(last) == giveUp {
-		return last
-	}
-	return g.repeat(ctx, last)
-}
-
-// repeat goes on after the first try has failed.
-func (g *guarded) repeat(ctx context.Context, last try) try {
 	g.calledAt = last.asked
-	for last.err != nil {
+	for last.err != nil && !isInMemory {
 		verdict := g.repeatRule(last)
 		if verdict == giveUp || ctx.Err() != nil {
 			return last
@@ -148,7 +140,7 @@ func (g *guarded) await(ctx context.Context, condition func() bool) bool {
 	return false
 }
 
-// pause reports whether the next try may begin.
+// pause waits until the next try is due. It returns false if the repeats end first.
 func (g *guarded) pause(ctx context.Context) bool {
 	ro := g.client.router
 	failedAt := now()
@@ -230,8 +222,8 @@ func (ro *router) addressOf(key string) string {
 	return name.subject
 }
 
-// failsToConnect reports whether the server has kept a command from being sent, and not a hook or a Limiter. Before the first
-// reply, a refused connection means a wrong address.
+// failsToConnect reports whether an outage explains why a command was not sent. The error of a hook or a Limiter is no
+// outage. Before the first reply, a refused connection means a wrong address.
 func (ro *router) failsToConnect(err error) bool {
 	if isRefusal(err) {
 		return isTemporary(err)
