@@ -2,7 +2,7 @@ import type { LostError } from './errors';
 import type { Line } from './line';
 import type { Owner } from './owner';
 
-/** So many holds are remembered after their end, so that a late guard waits for no server. */
+/** The package remembers this many holds after their end. In an outage, a guard for one of them fails at once. */
 const MAX_ENDED_HOLDS = 1024;
 
 /** What a guard or a commit needs of its lease. */

@@ -1,4 +1,4 @@
-// What `commit` and the repeats add in TypeScript. clients/conformance has the outcomes and the rule.
+// Tests the parts of commits and repeats that only TypeScript has. clients/conformance tests the shared rules.
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
@@ -7,7 +7,8 @@ import { host } from './clients';
 import { aborted, eventually, LONG, suite, times } from './scene';
 
 const BINARY = Buffer.from([0xff, 0, 13, 10]);
-const SLOT = 7629; // of the key `k`
+/** The key `k` is in this slot. */
+const SLOT = 7629;
 const numbers = (length: number) => Array.from({ length }, (_, number) => String(number));
 
 /** Refuses the first command with this value, as a cluster does while a slot moves. */

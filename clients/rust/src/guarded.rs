@@ -18,8 +18,8 @@ impl Hold {
     /// about 20 seconds.
     ///
     /// Use `guard` also to read the data that the lock protects, because a plain read can reach a
-    /// replica or a replaced master. If the reply can be nil, `T` should be an `Option`. A reply
-    /// that does not fit `T` returns [`ErrorKind::Refused`], although the command has run.
+    /// replica or a replaced master. If the reply can be nil, `T` should be an `Option`. If the
+    /// reply does not fit `T`, the call returns [`ErrorKind::Refused`], although the command has run.
     ///
     /// A failover can lose a guarded write, so write what matters with [`Hold::commit`].
     pub async fn guard<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Error> {

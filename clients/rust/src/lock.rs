@@ -47,7 +47,7 @@ pub struct Lock {
     pub(crate) name: Option<String>,
     /// The keys of the holds from which this lock was made.
     pub(crate) enclosing: Vec<(Vec<u8>, Mode)>,
-    /// That of the holds from which this lock was made.
+    /// A nested lock shares the settlement of its enclosing holds.
     pub(crate) settlement: Option<Arc<Settlement>>,
 }
 
