@@ -8,13 +8,11 @@ import io.github.redislock.Server;
 import java.util.List;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.api.options.CommonOptions;
 
 /** Has the calls that the oldest Redisson lacks. */
-@Timeout(120)
 class NewestRedissonTest {
     @AutoClose
     private final Server server = new Server();

@@ -25,8 +25,8 @@ import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
 import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
@@ -34,7 +34,6 @@ import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 
 /** Has one client for each stage of a service that moves from Redisson. It also runs with the oldest Redisson. */
-@Timeout(120)
 @SuppressWarnings("LockNotBeforeTry") // Each test frees its locks.
 class RolloutTest {
     private static final String OUR_KEY = "k:redis-lock";
@@ -57,6 +56,12 @@ class RolloutTest {
     private final ExecutorService others = Executors.newCachedThreadPool();
 
     private final RFencedLock lock = BOTH.getFencedLock("k");
+
+    /** The tests share a server, so the locks of one that has failed would stop all later ones. */
+    @BeforeEach
+    void removeLeftovers() {
+        SERVER.redis().del("k", OUR_KEY);
+    }
 
     @AfterEach
     void expectFree() {

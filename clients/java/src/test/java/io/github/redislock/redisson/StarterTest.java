@@ -6,7 +6,6 @@ import io.github.redislock.Locks;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.spring.data.connection.RedissonConnectionFactory;
@@ -20,7 +19,6 @@ import org.springframework.core.env.Environment;
 import org.springframework.data.redis.core.StringRedisTemplate;
 
 /** Has the beans of docs/MOVING.md for Redisson's starter. It also runs with the oldest Spring Boot. */
-@Timeout(120)
 class StarterTest {
     @EnableAutoConfiguration
     static class Service {

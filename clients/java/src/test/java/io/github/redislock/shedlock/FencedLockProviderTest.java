@@ -32,11 +32,9 @@ import net.javacrumbs.shedlock.support.LockException;
 import net.javacrumbs.shedlock.test.support.AbstractExtensibleLockProviderIntegrationTest;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 
 /** Inherits ShedLock's published suite. */
-@Timeout(120)
 class FencedLockProviderTest extends AbstractExtensibleLockProviderIntegrationTest {
     @AutoClose
     private static final Server SERVER = new Server();

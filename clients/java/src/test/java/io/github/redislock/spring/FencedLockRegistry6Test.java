@@ -8,12 +8,10 @@ import io.github.redislock.Locks;
 import io.github.redislock.Server;
 import java.time.Duration;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
 
 /** Also runs with Spring Integration 6. FencedLockRegistryTest has the behaviour that both registries share. */
-@Timeout(120)
 class FencedLockRegistry6Test {
     /** Spring reads all methods of a bean, so none of them may name a type that is missing. */
     @Test

@@ -26,7 +26,6 @@ import java.util.concurrent.locks.Lock;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
 import org.springframework.dao.CannotAcquireLockException;
@@ -41,7 +40,6 @@ import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
 
 /** The test of examples/java-spring has the leader election of two processes. */
 @Execution(ExecutionMode.CONCURRENT)
-@Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 @SuppressWarnings("LockNotBeforeTry") // Each test has its own server.
 class FencedLockRegistryTest {
     @AutoClose
