@@ -89,6 +89,20 @@ func TestALossHidesNoHalt(t *testing.T) {
 	}
 }
 
+func TestALossAfterAHaltIsUnconfirmed(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	locks := closing(t, redislock.New(s.Client))
+	err := locks.Do(t.Context(), "k", func(ctx context.Context, token int64) error {
+		_, _ = locks.Commit(ctx, "k", token, [][]any{{"SET", "a", "text"}, {"INCR", "a"}})
+		expectLoss(t, s, ctx, "k")
+		return nil
+	})
+	if !errors.Is(err, redislock.ErrUnconfirmed) {
+		t.Error(err)
+	}
+}
+
 func TestALossHidesNoNestedCommitOfAnotherGoroutine(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
