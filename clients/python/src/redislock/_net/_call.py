@@ -33,6 +33,7 @@ class Call:
     repeated = False  # an earlier copy may have run, or may still be under way
     is_delivered = False  # a server may have the last copy, and has not redirected it
     retries = False  # the last error is a fault of one connection, so another one gets the call
+    passes_requests = False  # it has borrowed a connection, while the requests may stand still behind an opening
     was_in_batch = False  # a batch has got its reply
     opening: Attempt[None] | None = None  # the first opening that it has waited for at the current master
     address: Address = ()  # where the last copy was sent

@@ -49,6 +49,7 @@ class Router:
         self.on_new_master: Callable[[], None] = lambda: None
         self._opens_until = now() + connector.opening_time  # the first opening; the first reply ends it
         self._served_at: dict[Address | None, float] = {}  # the last good reply of each master
+        self._moved_at: dict[Address | None, float] = {}  # the same, of the calls that have passed no requests
         self._refused_at: dict[Address | None, float] = {}  # when each master has last reported an outage
         self._next_probe = 0.0
         self._closed = False
@@ -71,6 +72,11 @@ class Router:
     def served_at(self, key: bytes) -> float:
         """Returns the time of the last good reply from the master of the key."""
         return self._served_at.get(self.topology.last(key), LONG_AGO)
+
+    def progress_at(self, key: bytes, *, until: float) -> float:
+        """Is like `served_at`, but a call that has passed the requests counts only up to this time."""
+        moved_at = self._moved_at.get(self.topology.last(key), LONG_AGO)
+        return max(moved_at, min(self.served_at(key), until))
 
     def admits_repeat(self, key: bytes, failed_at: float) -> bool:
         """Tells whether a guard or a commit may try again now.
@@ -234,6 +240,8 @@ class Router:
         is_in_outage = replied_at < self._refused_at.get(call.address, LONG_AGO) + MAX_SILENCE
         if is_good and call.shows_progress and not is_in_outage:
             self._served_at[call.address] = replied_at
+            if not call.passes_requests:
+                self._moved_at[call.address] = replied_at
         if not self.reached:
             self.reached = True
             self._opens_until = min(self._opens_until, replied_at)

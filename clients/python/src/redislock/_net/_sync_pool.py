@@ -95,7 +95,7 @@ class SyncPool:
             other: Purpose = "request" if purpose == "extension" else "extension"
             connection = self.take(other, call)
             if connection and any(not opening.ended_at for opening in self._openings["request"]):
-                call.shows_progress = False  # The requests cannot borrow, so they may stand still behind that opening.
+                call.passes_requests = True
         return connection
 
     def give_up_reply(self) -> None:
