@@ -9,12 +9,14 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
 
 /** The base of tests that need a server and its locks. */
 @NullUnmarked
 @Execution(ExecutionMode.CONCURRENT)
+@Timeout(180)
 abstract class Scene {
     static final LockOptions DEFAULTS = LockOptions.defaults();
     /** A lease that needs no extension during a test. */
