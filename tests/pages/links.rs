@@ -1,7 +1,7 @@
 //! Checks that all local links on the pages work, and that the files and make targets mentioned
 //! there exist.
 
-use crate::{Page, ROOT, pages};
+use crate::{Page, ROOT, collect, pages, read};
 use std::fs;
 use std::path::Path;
 
@@ -50,8 +50,22 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
+fn the_links_that_the_program_prints_work() {
+    let mut sources = Vec::new();
+    collect(&Path::new(ROOT).join("cli/src"), ".rs", &mut sources);
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"/.#-".contains(letter);
+    let words = sources.iter().flat_map(|source| source.text.split(is_separator));
+    let mut links = Vec::from_iter(words.filter(|word| word.starts_with("docs/")));
+    assert!(links.contains(&"docs/UPGRADE.md"), "{links:?}");
+    links.push("docs/OPERATIONS.md#upgrade"); // Only released programs print this one.
+    let from_root = Page { path: "README.md".to_owned(), text: String::new() };
+    links.retain(|link| is_broken(&from_root, link.trim_end_matches('.')));
+    assert_eq!(links, [""; 0]);
+}
+
+#[test]
 fn files_and_make_targets_that_the_pages_name_exist() {
-    let makefile = fs::read_to_string(Path::new(ROOT).join("Makefile")).expect("text");
+    let makefile = read("Makefile");
     let folders = [
         "tests/",
         "src/",

@@ -1,7 +1,8 @@
-//! Checks the Markdown pages: their dialogues, their links, and the instructions for installation
-//! and monitoring. Also checks the packages' copies of the list of reads.
+//! Checks the Markdown pages: their dialogues, links and figures, and the instructions for
+//! installation and monitoring. Also checks the packages' copies of the list of reads.
 
 mod dialogues;
+mod figures;
 mod install;
 mod links;
 mod monitoring;
@@ -14,28 +15,33 @@ use std::path::Path;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// A Markdown file in this repository.
+/// A text file in this repository.
 struct Page {
-    /// The path of the Markdown file, relative to the root of the repository.
+    /// The path of the file, relative to the root of the repository.
     path: String,
     text: String,
 }
 
+/// Returns the text of a file. `path` is relative to the root of the repository.
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(ROOT).join(path)).expect(path)
+}
+
 fn pages() -> Vec<Page> {
     let mut pages = Vec::new();
-    collect(Path::new(ROOT), &mut pages);
+    collect(Path::new(ROOT), ".md", &mut pages);
     assert!(pages.iter().any(|page| page.path == "README.md"));
     pages
 }
 
-fn collect(folder: &Path, pages: &mut Vec<Page>) {
+fn collect(folder: &Path, suffix: &str, pages: &mut Vec<Page>) {
     for entry in fs::read_dir(folder).expect("a folder").flatten() {
         let path = entry.path();
         let name = entry.file_name();
         let name = name.to_string_lossy();
         if path.is_dir() && !name.starts_with('.') && name != "target" && name != "node_modules" {
-            collect(&path, pages);
-        } else if name.ends_with(".md") {
+            collect(&path, suffix, pages);
+        } else if name.ends_with(suffix) {
             let text = fs::read_to_string(&path).expect("text");
             let path = path.strip_prefix(ROOT).expect("it is below the root");
             pages.push(Page { path: path.to_string_lossy().into_owned(), text });
