@@ -9,8 +9,8 @@ use crate::address::{Address, Kind};
 use crate::failure::{FAILED, Failure, NO_SERVER, Result};
 use crate::output::spelling;
 use redis_lock_client::redis::{
-    self, Cmd, Connection, ConnectionAddr, ConnectionInfo, FromRedisValue, InfoDict, RedisError,
-    cmd,
+    self, Cmd, Connection, ConnectionAddr, ConnectionInfo, FromRedisValue, InfoDict,
+    RedisConnectionInfo, RedisError, cmd,
 };
 use std::collections::HashMap;
 use std::time::Duration;
@@ -163,6 +163,17 @@ fn masters_of_cluster(host: &ConnectionInfo) -> Result<Vec<ConnectionInfo>> {
 /// Fails if a sentinel or a master refuses the login, and names the cause.
 pub fn check_login(address: &Address) -> Result {
     masters(address).err().filter(login::has_failed).map_or(Ok(()), Err)
+}
+
+/// Returns whether a server or a sentinel refuses a client that does not log in. A successful login
+/// does not show that, because a user without a password accepts any password.
+pub fn needs_login(host: &ConnectionInfo) -> Result<bool> {
+    let without_login = host.clone().set_redis_settings(RedisConnectionInfo::default());
+    match Server::connect(&without_login) {
+        Ok(_) => Ok(false),
+        Err(failure) if login::has_failed(&failure) => Ok(true),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Connects to all servers that grant locks. With independent servers, a majority is enough.

@@ -69,8 +69,10 @@ class Site:
         self.running.append(proxy)
         return proxy
 
-    def add_sentinel(self, *settings: str) -> Server:
+    def add_sentinel(self, *settings: str, password: str = "") -> Server:
         sentinel = self.add(*settings, sentinel=True)
+        if password:
+            sentinel.log_in(password)
         sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100)  # A stall of the machine would stop it for 30 s.
         return sentinel
 

@@ -137,3 +137,29 @@ def test_the_line_of_doctor_for_a_path_with_a_space(site: Site) -> None:
     replace(site, NO_TITLE, line)
     server.kill()
     assert server.start()
+
+
+def test_the_commands_that_restore_a_backup(site: Site) -> None:
+    [restore] = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/OPERATIONS.md").read_text(), re.DOTALL)
+    server = site.use("appendonly yes")
+    token = server.call("LOCK.ACQUIRE", "k", "alice", 600_000)
+    server.call("SET", "data", "backed up")
+    server.call("SAVE")
+    (server.folder / "dump.rdb").rename(site.folder / "dump.rdb")
+    server.call("SET", "data", "later")
+    type_in(server, restore.replace("/backup", str(site.folder)).replace("redis:redis", "$UID"))
+    type_in(server, ENABLE_AOF)
+    server.kill()
+    assert server.start()
+    assert server.call("GET", "data") == "backed up"
+    assert server.call("LOCK.FENCE", "k", token) == 1
+
+
+@pytest.mark.parametrize("clean_up", [["DEL", "k"], ["PEXPIRE", "k", 1]])
+def test_an_old_lock_that_cleans_up_becomes_a_second_holder(site: Site, clean_up: list[object]) -> None:
+    server = site.server
+    server.call("LOCK.ACQUIRE", "k", "new", 600_000)
+    assert not server.call("SET", "k", "old", "NX")
+    assert f"A new lock has a `TTL` of {server.call('TTL', 'k')}." in (ROOT / "docs/MOVING.md").read_text()
+    server.call(*clean_up)
+    eventually("the old program gets the lock", lambda: server.call("SET", "k", "old", "NX"))

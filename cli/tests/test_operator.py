@@ -1,6 +1,7 @@
 """list, info, watch, release, and the manual."""
 
 import json
+import re
 
 import pytest
 from servers import ROOT, eventually
@@ -176,3 +177,12 @@ def test_json_spells_a_name_in_one_way(site: Site, key: bytes, spelled: str) -> 
     event, listed, info, top, released = map(json.loads, lines)
     assert {it["key"] for it in (event, listed, info, top["locks"][0], released)} == {spelled}
     assert {listed["oldest-owner"], info["held-by"][0]["owner"], released["owner"]} == {spelled}
+
+
+def test_the_releases_of_the_manual(site: Site) -> None:
+    lines = re.findall(r"^redis-lock release .*", (ROOT / "docs/CLI.md").read_text(), re.MULTILINE)
+    owner = lines[0].split()[3]
+    for line in lines:
+        assert site.server.call("LOCK.ACQUIRE", "report", owner, 600_000)
+        site.shell(line)
+        assert not site.server.call("EXISTS", "report")

@@ -4,14 +4,17 @@ import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
+from tempfile import mkdtemp
 
 import pytest
 import redis
+from failover_page import block
 from servers import PATIENCE_S, ROOT, Server, eventually
 from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
 
 RECIPES = (ROOT / "docs/RECIPES.md").read_text()
-WITH_REDIS_CLI, WITH_TAKEOVER = re.findall(r"```sh\n(#!/bin/sh.*?)```", RECIPES, re.DOTALL)
+WITH_REDIS_CLI, WITH_TAKEOVER, MASTER_CLI = re.findall(r"```sh\n(#!/bin/sh.*?)```", RECIPES, re.DOTALL)
 each_script = pytest.mark.parametrize("script", [WITH_REDIS_CLI, WITH_TAKEOVER], ids=["redis-cli", "takeover"])
 
 
@@ -19,8 +22,7 @@ class Hosts:
     """Hosts with a script in their crontabs. A folder stands for their /usr/local/bin."""
 
     def __init__(self, site: Site, script: str, port: int) -> None:
-        self.local = site.folder / "local"
-        self.local.mkdir()
+        self.local = Path(mkdtemp(dir=site.folder))
         (self.local / "redis-lock").symlink_to(PROGRAM)
         self.set_job("echo made")
         script = script.replace("-h redis.example", f"-p {port}").replace("redis.example", f"127.0.0.1:{port}")
@@ -28,9 +30,12 @@ class Hosts:
         self.script = script.replace("/usr/local/bin", str(self.local)).replace("$(date +%F)", "2030-01-01")
 
     def set_job(self, line: str) -> None:
-        job = self.local / "make-report"
-        job.write_text(f"#!/bin/sh\n{line}\n")
-        job.chmod(0o755)
+        self.install("make-report", f"#!/bin/sh\n{line}\n")
+
+    def install(self, name: str, text: str) -> None:
+        program = self.local / name
+        program.write_text(text)
+        program.chmod(0o755)
 
     def run_one(self) -> tuple[int, str]:
         command = ["/bin/sh", "-c", self.script]
@@ -109,8 +114,7 @@ def test_the_end_of_the_job_is_recorded_after_a_short_outage(site: Site) -> None
 
 @each_script
 def test_the_job_runs_once_with_the_setup_of_failover(site: Site, script: str) -> None:
-    page = (ROOT / "docs/FAILOVER.md").read_text()
-    settings = page.partition("## Setup")[2].split("```")[1].splitlines()[1:]
+    settings = block("confirm-grants yes")
     assert any("max-ttl-ms" in line for line in settings)
     master = site.use(*settings)
     for _ in range(2):

@@ -60,11 +60,10 @@ impl Monitor {
     fn start(server: &Server, config: &str) -> Self {
         let [exporter_port, port] = [free_port(), free_port()];
         let command = block("redis_exporter --").replace(":6379", &format!(":{}", server.port()));
-        let exporter = start(
-            program("prometheus-redis-exporter")
-                .args(command.split_whitespace().skip(1))
-                .arg(format!("--web.listen-address=127.0.0.1:{exporter_port}")),
-        );
+        assert!(command.contains("--web.listen-address 127.0.0.1:9121"), "{command}");
+        let command = command.replace(":9121", &format!(":{exporter_port}"));
+        let exporter =
+            start(program("prometheus-redis-exporter").args(command.split_whitespace().skip(1)));
         let folder = tempfile::tempdir().expect("a folder");
         let config = config
             .replace("127.0.0.1:9121", &format!("127.0.0.1:{exporter_port}"))

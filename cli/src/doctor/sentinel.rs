@@ -1,10 +1,11 @@
-//! Checks that the sentinels watch one group, can replace a failed master, and do it soon.
+//! Checks that the sentinels watch one group, can replace a failed master, and do it soon. Also
+//! checks that they need a login if their master does.
 
 use super::facts::Facts;
-use super::finding::{Finding, Row, fail, pass, skip, warn};
+use super::finding::{Finding, IRRELEVANT, Level, Row, fail, pass, skip, warn};
 use crate::failure::Result;
 use crate::output::time;
-use crate::server::Server;
+use crate::server::{Server, needs_login};
 use redis_lock_client::redis::{ConnectionInfo, cmd};
 use std::collections::HashMap;
 
@@ -64,6 +65,7 @@ pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Ve
     let mut rows = Vec::new();
     let outcomes = Vec::from_iter(hosts.iter().map(|host| ask(host, name)));
     let views = Vec::from_iter(outcomes.iter().flatten());
+    let master_needs_login = master.map_or(Ok(false), |facts| needs_login(&facts.host));
     for (position, (host, outcome)) in hosts.iter().zip(&outcomes).enumerate() {
         let findings = match outcome {
             Ok(view) => {
@@ -76,11 +78,12 @@ pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Ve
                     ("quorum", quorum(view, name)),
                     ("promotion", promotion),
                     ("delays", delays(view, name)),
+                    ("login", login(host, &master_needs_login)),
                 ]
             }
             Err(failure) if failure.message.contains("NOPERM") => {
                 let cure = "these checks need a user with +sentinel on the sentinels";
-                vec![("not checked", skip("quorum, promotion, delays", cure))]
+                vec![("not checked", skip("quorum, promotion, delays, login", cure))]
             }
             // The other sentinels say whether enough are left.
             Err(failure) => {
@@ -92,6 +95,7 @@ pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Ve
             rows.push(Row { server: host.addr().to_string(), check, finding });
         }
     }
+    rows.retain(|row| row.finding.level != Level::Irrelevant);
     rows
 }
 
@@ -190,4 +194,18 @@ fn delays(view: &View, name: &str) -> Finding {
         }
     }
     pass(format!("suspects a silent master after {}", time(ms("down-after-milliseconds"))))
+}
+
+fn login(sentinel: &ConnectionInfo, master_needs_login: &Result<bool>) -> Finding {
+    match (&needs_login(sentinel), master_needs_login) {
+        (Ok(true), _) => pass("needs a login"),
+        (_, Ok(false)) => IRRELEVANT,
+        (Ok(false), Ok(true)) => warn(
+            "needs no login although its master does, so anybody who can connect can reconfigure it",
+            "adding requirepass is not enough; see docs/FAILOVER.md#passwords-of-sentinels",
+        ),
+        (Err(failure), _) | (_, Err(failure)) => {
+            skip(&failure.message, "check that redis-cli gets NOAUTH from the sentinel")
+        }
+    }
 }

@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import time
@@ -24,6 +25,7 @@ from setups import HOST, Sentinel, Single
 import redislock
 
 RECIPES = Path(os.environ.get("RECIPES", ROOT / "docs/RECIPES.md"))
+MOVING = ROOT / "docs/MOVING.md"
 
 
 def snippet(page: Path, heading: str, number: int = 0) -> str:
@@ -36,8 +38,12 @@ def program(page: Path, heading: str, server: Server, number: int = 0) -> str:
     return text.replace("localhost:6379", f"{HOST}:{server.port}")
 
 
+def count_calls(server: Server, command: str) -> int:
+    return int(server.call("INFO", "commandstats").get(f"cmdstat_{command}", {}).get("calls", 0))
+
+
 def count_guards(server: Server) -> int:
-    return int(server.call("INFO", "commandstats").get("cmdstat_lock.guard", {}).get("calls", 0))
+    return count_calls(server, "lock.guard")
 
 
 def python(*arguments: str, **options: Any) -> str:
@@ -90,6 +96,64 @@ def test_recipe_hands_out_each_coupon_once(setup: Single) -> None:
     assert len(winners) == 30 - 3
     assert winners == {user for user in setup.server.call("SMEMBERS", "{sale}:winners") if user in claims}
     assert setup.server.call("GET", "{sale}:stock") == "0"
+
+
+def sql(page: Path) -> str:
+    return str(re.findall(r"```sql\n(.*?)```", page.read_text(), re.DOTALL)[0])
+
+
+def test_recipe_for_sql_refuses_a_former_holder(server: Server) -> None:
+    """SQLite stands in for PostgreSQL. It runs the same statements, with other placeholders."""
+
+    def pay_slowly(guest: str) -> None:
+        if guest == "alice":
+            server.call("DEL", "seat:42")
+            with ThreadPoolExecutor() as threads:
+                threads.submit(names["book"], db, other_locks, 42, "bob").result()
+
+    names: dict[str, Any] = {"ask_for_payment": pay_slowly}
+    exec(snippet(RECIPES, "## Write to PostgreSQL").replace("%s", "?"), names)
+    with (
+        closing(sqlite3.connect(":memory:", check_same_thread=False)) as db,
+        closing(redislock.Locks(server.client)) as locks,
+        closing(redislock.Locks(server.client)) as other_locks,
+    ):
+        db.executescript(sql(RECIPES) + "INSERT INTO seats (id) VALUES (42)")
+        with pytest.raises(redislock.LockLost) as loss:
+            names["book"](db, locks, 42, "alice")
+        assert "refund" in str(loss.value.__cause__)
+        with pytest.raises(ValueError, match="taken"):
+            names["book"](db, locks, 42, "carol")
+        assert db.execute("SELECT guest FROM seats").fetchall() == [("bob",)]
+
+
+@pytest.mark.parametrize(("old_fence", "guest"), [(17, "alice"), (18, "bob")])
+def test_the_second_column_for_tokens(old_fence: int, guest: str) -> None:
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.execute("CREATE TABLE seats AS SELECT 42 AS id, 'bob' AS guest, ? AS old_fence", [old_fence])
+        db.executescript(sql(MOVING))
+        assert db.execute("SELECT guest FROM seats").fetchall() == [(guest,)]
+
+
+@pytest.mark.parametrize("setup", ["single", "sentinel"], indirect=True)
+def test_redbeat(setup: Single, tmp_path: Path) -> None:
+    server = setup.server
+    settings: dict[str, Any] = {"redbeat_redis_url": f"redis://{HOST}:{server.port}"}
+    if isinstance(setup, Sentinel):
+        settings["redbeat_redis_url"] = f"redis-sentinel://{HOST}:{setup.sentinel.port}"
+        settings["redbeat_redis_options"] = {"sentinels": [(HOST, setup.sentinel.port)], "service_name": "main"}
+    app = f"""
+import celery
+app = celery.Celery(broker="memory://")
+app.conf.update({settings}, redbeat_lock_timeout=30, beat_max_loop_interval=0.1)
+"""
+    (tmp_path / "tasks.py").write_text(app + snippet(MOVING, "**RedBeat**"))
+    with service("celery -A tasks beat -S redbeat.RedBeatScheduler", cwd=tmp_path):
+        eventually("RedBeat takes its lock", lambda: server.call("EXISTS", "redbeat::lock"))
+        assert server.call("TYPE", "redbeat::lock") == "redislock"
+        eventually("it extends the lock", lambda: count_calls(server, "lock.extend") >= 3)
+        [holder] = server.call("LOCK.INFO", "redbeat::lock")["held-by"]
+        assert holder["ttl-ms"] <= 30_000, "the lease does not grow"
 
 
 def test_celery(server: Server, tmp_path: Path) -> None:
