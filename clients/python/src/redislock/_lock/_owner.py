@@ -49,7 +49,8 @@ class Owner:
         self.name = name
         self.listeners: set[Listener] = set()
         self.commits: dict[Call, Listener] = {}  # those that are under way, with their requests
-        # Each reserved key leads to the list of keys of its request. The identity of that list tells requests apart.
+        # Maps each reserved key to the `keys` object of the request that has reserved it. Two requests can have equal
+        # keys, so `reserve` and `free` compare these objects with `is`.
         self._keys = dict.fromkeys(keys, keys)
 
     def reserve(self, keys: Sequence[bytes]) -> bool:

@@ -8,9 +8,31 @@ BACK_OFF = 0.25  # between two searches for a master, and two replacements of a 
 
 
 class Health:
-    """The latest failures of a master.
+    """Judges the connections to one master by its latest failures.
 
-    Only the thread or loop that owns a connection can close it, so each of them checks this object.
+    Trouble on one connection often affects the others. But only the thread or loop that owns a connection can close it.
+    So this object records when each kind of trouble last occurred. A pool compares these times with those of a
+    connection when it takes it, puts it back or sweeps.
+
+    An unused connection is in the first of these states that applies:
+    - Outdated (`outdates`): it was open at `deposed_at` or `refused_at`, or `closed` is set. A refusal counts only once
+      the connection is BACK_OFF old. The pool closes it.
+    - Presumed dead (not `allows`): its `heard_at` is no later than `failed_at`. The pool closes it.
+    - Suspect (`suspects`): its `heard_at` is no later than `silent_at`. Instead of using it, the pool sends PING and
+      sets it aside. It stays open, because a slow server may have no room for a new connection.
+    - Idle (`Connection.is_idle`): a proxy may have forgotten it. It suits only a repeatable call, whose reply gets at
+      most MAX_IDLE_SILENCE.
+    - Trusted (`trusts`): it suits any call.
+
+    `record_failure` moves `failed_at` and `silent_at`. The router sets `closed`, `deposed_at` and, outside a cluster,
+    `refused_at`. Time alone makes a trusted connection idle. A reply moves `heard_at`, and so makes its connection
+    trusted again, unless that is outdated.
+
+    Invariants:
+    - No success resets the four times. A reply restores trust only in the connection that has carried it.
+    - An outdated connection stays outdated, because its `opened_at` is fixed.
+    - Of the four times, only `deposed_at` voids a reply, and only that to a repeatable call. The caller of any other
+      command needs to know what the replaced master has done.
     """
 
     def __init__(self) -> None:
