@@ -28,6 +28,40 @@ pub(crate) const MAX_IDLE_SILENCE: Duration = Duration::from_millis(500);
 /// The interval of TCP keepalive packets, which find a dead connection within 20 seconds.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
+/// An open connection, and the evidence of whether it still works. It does not reconnect:
+/// `LazyConnection` opens a successor.
+///
+/// A silent connection may be dead, or its server may only be slow. Waiting on a dead connection
+/// can cost a lease. But a slow server may have no room for a new connection. So the router sets a
+/// silent connection aside. It can return until its successor is open.
+///
+/// A connection is in the first of these states that applies. Only the last two are usable.
+///
+/// - Broken: `is_broken` has changed or lost its sender. The socket has closed, the server has
+///   ended a shard subscription, or the runtime has ended.
+/// - Retired: `is_retired` is set. `send` sets it after a failure without a reply.
+///   `Master::distrust` sets it after the error of an old master, and a quorum does so after
+///   silence.
+/// - Set aside: `check` awaits the reply to a PING. That reply makes the connection active again.
+/// - Idle: `last_reply` is `IDLE_AFTER` old, so a proxy may have forgotten the connection. The
+///   router allows at most `MAX_IDLE_SILENCE` for the next reply. It sends PING before a guard or a
+///   commit, which may be unsafe to repeat.
+/// - Active: the connection has opened or replied more recently.
+///
+/// `silent` only measures, and its caller decides what follows. When a command runs out of
+/// patience, the router calls `Master::set_aside`. That also sets aside the master's other
+/// connections in this runtime's lanes, if they have had no reply for as long.
+///
+/// Invariants:
+///
+/// - A broken or retired connection never becomes usable again.
+/// - At most one `check` runs at a time.
+/// - `retire` and `set_aside` fail no command, and `send` does not test the state. Whoever chooses
+///   a connection must ask `is_usable`.
+/// - An error reply moves `last_reply` too, because it shows that the connection works. The reply
+///   to a dropped `send` does not, which is why `send_in_task` exists.
+/// - `last_outage` does not affect the state. It keeps a wait from taking the replies during an
+///   outage for progress.
 pub(crate) struct Connection {
     pub address: String,
     pub opened: BootTime,

@@ -17,7 +17,9 @@ pub(crate) struct Leaving(Mutex<HashMap<Vec<u8>, Weak<Gate>>>);
 impl Leaving {
     pub fn add(&self, keys: &[Vec<u8>], gate: &Weak<Gate>) {
         let mut all = lock(&self.0);
-        // Ended releases leave before the map grows. The spare room keeps these sweeps rare.
+        // An entry stays in the map after its release has ended. Remove such entries when the new
+        // keys might exceed the capacity. Then reserve room for as many entries again as remain, so
+        // that this scan of the whole map stays rare.
         if all.len() + keys.len() > all.capacity() {
             all.retain(|_, gate| gate.strong_count() > 0);
             let used = all.len();
