@@ -8,8 +8,40 @@ import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Asks all sentinels. One that is cut off from the others names the old master for ever, so the largest config-epoch
- * wins. It lives in the loop.
+ * Chooses the master among the replies of the sentinels. It lives in the loop.
+ *
+ * <p>A sentinel that is cut off from the others keeps naming the old master. So the first reply is not enough. Each
+ * failover raises the config-epoch, so the largest epoch marks the latest master. A silent sentinel must not delay each
+ * survey, and one lost reply must not lead back to the old master.
+ *
+ * <p>The view of a sentinel is in one of four states:
+ *
+ * <ul>
+ *   <li>Missing: the sentinel has not named a master yet. `expiry` is -NEVER.
+ *   <li>Current: its latest question has a reply. `expiry` is NEVER.
+ *   <li>Standing: a later question is open or has failed. The first such question sets `expiry` to STANDS_TIME_MS
+ *       ahead, and further questions do not move it.
+ *   <li>Expired: `expiry` has passed before the survey began. The view no longer counts.
+ * </ul>
+ *
+ * <p>A reply that names a master makes the view current, even if its survey has ended. A survey has three steps:
+ *
+ * <ul>
+ *   <li>It asks each sentinel that has no open question. It awaits the first address, also from a question of an
+ *       earlier survey. It fails if all open questions fail.
+ *   <li>It awaits its other questions for OTHERS_TIME_MS. A question that ends later sets `isSlow`, so this step does
+ *       not await that sentinel's next one.
+ *   <li>It chooses among the current and standing views. The largest epoch wins, then a reply during this survey, then
+ *       the last winner. If one of these epochs is UNKNOWN, only the last two rules apply.
+ * </ul>
+ *
+ * <p>Invariants:
+ *
+ * <ul>
+ *   <li>A sentinel has at most one open question.
+ *   <li>`choose` runs only after `hasAddress` is set, so it has at least one candidate. An older view can still win.
+ *   <li>Views expire by questions without a reply, not by age. So a time without locks expires no current view.
+ * </ul>
  */
 final class Epochs {
     /** After the first reply, a lookup awaits the others for this long. A later reply counts in the next lookup. */
