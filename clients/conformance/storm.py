@@ -107,7 +107,8 @@ class Storm:
             {"commit": f"INCR,{counter}"},
         ]
         options.update(choose(jobs))
-        # The short lease ends in an outage. The long one shows each lock that stays behind.
+        # A lease of SHORT_TTL_MS can expire during an outage, which tests the loss of a lock. The long lease outlasts
+        # the storm. So if a package fails to release such a lock, no expiry hides that from the checks.
         ttl = choose([SHORT_TTL_MS, 300_000])
         self.crowd.call(choose(self.crowd.workers), key, work=choose([0, 10, 50, 200]), ttl=ttl, **options)
 

@@ -23,7 +23,9 @@ pub enum Reply {
 #[derive(Default)]
 pub struct Links {
     connections: HashMap<u16, Connection>,
-    /// When the connection to a server was closed for the first time since the latest grant.
+    /// For each server's port, the time of the first `close` since this map was cleared. The fault
+    /// tests clear it after each grant. An entry then tells when a hold with `SESSION` has lost its
+    /// connection.
     pub closed: HashMap<u16, Duration>,
 }
 

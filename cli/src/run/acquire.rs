@@ -133,8 +133,9 @@ fn refusal(
 ) -> Failure {
     let code = args.conflict_exit_code;
     let not_zero = if code == 0 { CONFLICT } else { code };
-    // Only an error reply names its server. Without LOCK.INFO, a single master's plain refusal is
-    // the best evidence of a holder.
+    // `error.server()` is set after an error reply such as WRONGTYPE, but not after nil. If
+    // LOCK.INFO has given no `obstacle`, nil from a single master is the best evidence of a holder.
+    // With `Kind::Majority`, it is not enough: competing requests may each have won a minority.
     let is_plain = error.server().is_none() && !matches!(address.kind, Kind::Majority);
     match obstacle {
         Some(Obstacle::Holder(_)) => Failure::new(code, "others hold the lock"),

@@ -35,7 +35,8 @@ impl Default for FileGap {
 }
 
 impl FileGap {
-    /// Returns the state of a server that begins to keep the file.
+    /// Returns the initial state of a server with confirmed grants. It assumes nothing about the
+    /// content of the file, so the next `review` demands a write.
     pub fn unwritten() -> Self {
         Self {
             written: None,

@@ -95,8 +95,9 @@ fn measure(program: &str, arguments: &Arguments) -> Result<Vec<String>> {
     Ok(rows)
 }
 
-/// Returns the figure of the native way, and the ratio of each other way to that figure. All values
-/// are medians of the rounds.
+/// Returns the cells of one table row. Each round has one measurement for each `Way`, and the first
+/// is that of `SET NX PX`. The first cell is the median of those first measurements. For each other
+/// `Way`, the cell is the median of its ratios to `SET NX PX` in the same round.
 fn cells(rounds: &[Vec<f64>], unit: &str) -> String {
     let native = median(rounds.iter().map(|round| round[0]));
     let mut cells = vec![format!("{native:.0}{unit}")];
@@ -118,8 +119,9 @@ fn prepare(server: &Server, ways: &[Way]) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Returns the server's CPU time for one lock of each way. The ways take turns on one server,
-/// because the speed of the machine can change.
+/// Returns, for each `Way`, the server's CPU time to take and release one lock. The speed of the
+/// machine can change during a round. So the measurements alternate `TURNS` times on one server,
+/// which spreads such a change over all `ways`.
 fn nanoseconds(server: &Server, ways: &[Way], run: Run, keys: u64) -> Result<Vec<f64>> {
     let mut connection = prepare(server, ways)?;
     // For two seconds after a start, tokens are ahead of the clock, and each token costs a cache
