@@ -41,6 +41,7 @@ class Settings:
     wait: float = 0
     timeout: float = 30
     db: int = 0
+    sentinel: bool = False  # The port is that of a sentinel, which knows the master `main`.
     prefix: str = ""
     cluster: bool = False
     session: bool = False

@@ -14,6 +14,13 @@ use RedisLock\SymfonyStore;
 
 require __DIR__ . '/prelude.php';
 
+function askForMasterPort(int $sentinelPort): int
+{
+    $sentinel = new Redis();
+    $sentinel->connect('127.0.0.1', $sentinelPort);
+    return (int) $sentinel->rawCommand('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'main')[1];
+}
+
 function connect(stdClass $settings): Redis|RedisCluster|Predis\Client
 {
     if ($settings->client === 'predis') {
@@ -22,13 +29,17 @@ function connect(stdClass $settings): Redis|RedisCluster|Predis\Client
         if ($settings->cluster) {
             return new Predis\Client([$server], $options + ['cluster' => 'redis']);
         }
+        if ($settings->sentinel) {
+            return new Predis\Client([$server], $options + ['replication' => 'sentinel', 'service' => 'main']);
+        }
         return new Predis\Client($server + ['database' => $settings->db], $options);
     }
     if ($settings->cluster) {
         $client = new RedisCluster(null, ["127.0.0.1:$settings->port"], $settings->timeout, $settings->timeout);
     } else {
         $client = new Redis();
-        $client->connect('127.0.0.1', $settings->port, $settings->timeout, null, 0, $settings->timeout);
+        $port = $settings->sentinel ? askForMasterPort($settings->port) : $settings->port;
+        $client->connect('127.0.0.1', $port, $settings->timeout, null, 0, $settings->timeout);
         $client->select($settings->db);
     }
     $client->setOption(Redis::OPT_PREFIX, $settings->prefix);
