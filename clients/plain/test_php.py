@@ -198,6 +198,47 @@ def test_a_signal_handler_can_extend_during_a_command_of_predis(site: Site, suit
     assert php(suite, code) == "extended seven extended seven"
 
 
+def interrupt_a_waiting_job(site: Site, holder: Holder, handler: str) -> Process:
+    """Sends the alarm of Laravel's queue worker to a job that waits for `k`, and then frees the key."""
+    code = f"""
+        require '{HERE}/prelude.php';
+        $server = ['host' => '127.0.0.1', 'port' => {site.server.port}];
+        $redis = new Illuminate\\Redis\\RedisManager(null, '{holder.client}', ['default' => $server]);
+        $locks = new RedisLock\\Locks(fn () => $redis->resolve('default')->client());
+        pcntl_async_signals(true);
+        pcntl_signal(SIGALRM, function () {{ {handler} }});
+        (new RedisLock\\LaravelStore($locks, 900, $redis))->lock('k', 600)->block(30);
+        echo "held\\n";"""
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    job = site.start(program(holder.suite, "php"), "-r", code)
+    eventually("the job waits", lambda: site.server.waiters("k"))
+    job.process.send_signal(signal.SIGALRM)
+    site.server.call("LOCK.RELEASE", "k", "bob")
+    return job
+
+
+def lease_left_ms(server: Server) -> int:
+    return max((int(hold["ttl-ms"]) for hold in server.call("LOCK.INFO", "k")["held-by"]), default=0)
+
+
+@each_client
+def test_a_job_that_times_out_in_its_wait_leaves_a_short_lease(site: Site, holder: Holder) -> None:
+    job = interrupt_a_waiting_job(site, holder, "posix_kill(getmypid(), SIGKILL);")
+    assert job.process.wait(PATIENCE_S) == -signal.SIGKILL
+    assert lease_left_ms(site.server) <= 5000
+
+
+@pytest.mark.parametrize("holder", holders("laravel"), ids=str)
+@pytest.mark.parametrize("handler", ["quick", "slow"])
+def test_a_job_that_survives_its_signal_gets_the_full_lease(site: Site, holder: Holder, handler: str) -> None:
+    job = interrupt_a_waiting_job(site, holder, r'echo "handling\n"; fgets(STDIN);')
+    job.read("handling")
+    if handler == "slow":
+        site.server.call("DEL", "k")  # The test need not wait for the end of the first lease.
+    ask(job, "return", "held")
+    assert lease_left_ms(site.server) > 500_000
+
+
 def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -> None:
     code = r"""
         $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
