@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from processes import Process
-from servers import PATIENCE_S, ROOT
+from servers import PATIENCE_S, ROOT, Server
 from site_under_test import SHELL_LIMIT_S, Site
 from tiers import TIER
 
@@ -88,6 +88,10 @@ def program(suite: str, name: str) -> str:
 def ask(worker: Process, line: str, start: str) -> str:
     worker.send(line)
     return worker.read(start)
+
+
+def count_extensions(server: Server) -> int:
+    return int(server.call("INFO", "commandstats").get("cmdstat_lock.extend", {}).get("calls", 0))
 
 
 def share_locks(words: list[bytes]) -> list[bytes]:

@@ -1,12 +1,16 @@
 """A holder leaves an old master, and its key becomes free on the new one."""
 
+import time
+
 import pytest
 from group import CONFIRMED, Group
-from scene import Holder, Settings, ask, holders
+from scene import SHORT_S, Holder, Settings, ask, count_extensions, holders
+from servers import eventually
 from site_under_test import Site
 
 each_php_client = pytest.mark.parametrize("holder", holders("php"), ids=str)
-each_client = pytest.mark.parametrize("holder", holders("php"), ids=str)
+each_ruby_client = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
+each_client = pytest.mark.parametrize("holder", holders("php", "ruby"), ids=str)
 
 
 @each_client
@@ -44,3 +48,48 @@ def test_php_cancels_on_the_new_master(site: Site) -> None:
     alice = holders("php")[0].start(site, group.proxy.port, Settings(session=True))
     assert "LOCK.EXTEND on k has failed" in ask(alice, "lock k", "error")
     assert not group.new.call("EXISTS", "k")
+
+
+def let_ruby_idle() -> None:
+    """Lets MAX_IDLE pass. It is a time on the holder's clock, so no server shows it."""
+    time.sleep(1.1)
+
+
+@each_ruby_client
+@pytest.mark.parametrize("fate", ["dead", "replica"])
+def test_the_first_write_of_ruby_reaches_the_new_master(site: Site, holder: Holder, fate: str) -> None:
+    group = Group(site)
+    alice = holder.start(site, group.sentinel.port, Settings(sentinel=True))
+    ask(alice, "lock k", "held")
+    group.fail_over()
+    if fate == "dead":
+        group.old.kill()
+    else:
+        group.old.call("REPLICAOF", "127.0.0.1", group.new.port)
+    let_ruby_idle()
+    ask(alice, "guard INCR n", "ok")
+    assert group.new.call("GET", "n") == "1"
+
+
+def test_ruby_renews_on_the_new_master(site: Site) -> None:
+    group = Group(site)
+    alice = Holder("trixie", "ruby", "redis-rb").start(
+        site, group.sentinel.port, Settings(sentinel=True, ttl=2 * SHORT_S)
+    )
+    ask(alice, "lock k", "held")
+    # The thread for renewals looks for the master only when it first renews.
+    eventually("the thread renews", lambda: count_extensions(group.old) >= 2)
+    group.fail_over()
+    eventually("it renews on the new master", lambda: count_extensions(group.new))
+    ask(alice, "check", "ok")
+
+
+def test_ruby_keeps_a_healthy_master_without_its_sentinels(site: Site) -> None:
+    sentinel = site.use_sentinel(replicas=0)
+    alice = Holder("trixie", "ruby", "redis-rb").start(site, sentinel.port, Settings(sentinel=True))
+    ask(alice, "lock k", "held")
+    sentinel.kill()
+    let_ruby_idle()
+    ask(alice, "guard SET data 7", "ok")
+    ask(alice, "done", "ok")
+    assert not site.server.call("EXISTS", "k")

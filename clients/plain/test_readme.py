@@ -1,6 +1,7 @@
 """Runs the code of examples/README.md. test_php.py runs the part for PHP-FPM."""
 
-from scene import blocks, php, ruby
+import pytest
+from scene import Holder, blocks, holders, php, ruby
 from servers import ROOT
 from site_under_test import Site
 
@@ -35,9 +36,27 @@ def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
     assert site.server.call("GET", "app:order:{7}:state") == "paid"
 
 
-def test_ruby(site: Site, suite: str) -> None:
-    (code,) = blocks(PAGE, "Ruby", "ruby")
-    code = code.replace("localhost:6379", f"127.0.0.1:{site.server.port}")
+def run_ruby(site: Site, holder: Holder, code: str) -> None:
     code = code.replace('require_relative "', f'require "{ROOT}/examples/ruby/')
-    assert ruby(suite, code).removeprefix("The token is ").isdigit()
+    if holder.client == "redis-client":
+        code = code.replace("new(Redis,", "new(RedisClient,")
+    assert ruby(holder.suite, code).removeprefix("The token is ").isdigit()
     assert site.server.call("GET", "seat:{42}:guest") == "alice"
+
+
+@pytest.mark.parametrize("holder", holders("ruby"), ids=str)
+def test_ruby(site: Site, holder: Holder) -> None:
+    code, _ = blocks(PAGE, "Ruby", "ruby")
+    run_ruby(site, holder, code.replace("localhost:6379", f"127.0.0.1:{site.server.port}"))
+
+
+@pytest.mark.parametrize("holder", holders("ruby"), ids=str)
+def test_ruby_with_sentinel_and_passwords(site: Site, holder: Holder, monkeypatch: pytest.MonkeyPatch) -> None:
+    monitor = f"sentinel monitor mymaster 127.0.0.1 {site.server.port} 2"
+    sentinel = site.add_sentinel(monitor, "sentinel auth-pass mymaster secret")
+    for server in site.server, sentinel:
+        server.demand_password("secret")
+    monkeypatch.setenv("REDIS_PASSWORD", "secret")
+    code, set_up = blocks(PAGE, "Ruby", "ruby")
+    set_up = set_up.replace("redis-1 redis-2 redis-3", "127.0.0.1").replace("26379", str(sentinel.port))
+    run_ruby(site, holder, code.replace("locks.hold(", f"{set_up}locks.hold("))

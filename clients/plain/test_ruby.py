@@ -4,17 +4,13 @@ import time
 
 import pytest
 from processes import Process
-from scene import SHORT_S, Holder, Settings, ask, holders, ruby
-from servers import ROOT, Server, eventually
+from scene import SHORT_S, Holder, Settings, ask, count_extensions, holders, ruby
+from servers import ROOT, eventually
 from site_under_test import Site
 
 pytestmark = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
 # A third of this lease is a renewal's timeout, and two thirds are left for an outage.
 TTL_S = 3 * SHORT_S
-
-
-def count_extensions(server: Server) -> int:
-    return int(server.call("INFO", "commandstats").get("cmdstat_lock.extend", {}).get("calls", 0))
 
 
 def with_locks(holder: Holder, port: int, code: str) -> list[str]:

@@ -8,7 +8,9 @@ require_relative "../../examples/ruby/redis_lock"
 SETTINGS = JSON.parse(ARGV.fetch(0), symbolize_names: true)
 require SETTINGS[:client] == "redis-rb" ? "redis" : "redis-client"
 CLIENT_CLASS = SETTINGS[:client] == "redis-rb" ? Redis : RedisClient
-LOCKS = RedisLock::Locks.new(CLIENT_CLASS, host: "127.0.0.1", **SETTINGS.slice(:port, :db, :timeout))
+SERVER = { host: "127.0.0.1", port: SETTINGS[:port] }.freeze
+ADDRESS = SETTINGS[:sentinel] ? { url: "redis://main", sentinels: [SERVER] } : SERVER
+LOCKS = RedisLock::Locks.new(CLIENT_CLASS, **ADDRESS, **SETTINGS.slice(:db, :timeout))
 $stdout.sync = true
 
 def report
