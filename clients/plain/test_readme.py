@@ -1,6 +1,9 @@
 """Runs the code of examples/README.md. test_php.py runs the part for PHP-FPM."""
 
+import re
+
 import pytest
+from group import Group
 from scene import Holder, blocks, holders, php, ruby
 from servers import ROOT
 from site_under_test import Site
@@ -8,9 +11,9 @@ from site_under_test import Site
 PAGE = "examples/README.md"
 
 
-def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
-    first, _, symfony, registration, laravel = blocks(PAGE, "PHP", "php")
-    application = f"""
+def application(site: Site) -> str:
+    """Returns the part of a Laravel application that the page leaves out."""
+    return f"""
         chdir('{ROOT}/examples/php');
         $app = new Illuminate\\Container\\Container();
         $cache = ['default' => 'redis', 'prefix' => 'cache', 'stores' => ['redis' => ['driver' => 'redis-lock']]];
@@ -21,6 +24,10 @@ def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
         ]);
         $app['cache'] = new Illuminate\\Cache\\CacheManager($app);
         Illuminate\\Support\\Facades\\Facade::setFacadeApplication($app);"""
+
+
+def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
+    first, _, symfony, registration, laravel = blocks(PAGE, "PHP", "php")
     first = first.replace("'localhost', 6379", f"'127.0.0.1', {site.server.port}")
     own_lock = """
         $own = new Illuminate\\Cache\\RedisStore($app['redis'], 'cache');
@@ -30,10 +37,22 @@ def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
         try { Cache::lock('old', 600)->get(); } catch (RedisLock\\LockError $error) { echo ' throws'; }
         Cache::put('page', 7);
         echo ' ', Cache::get('page');"""
-    assert php(suite, application + first + symfony + registration + laravel + own_lock) == "false throws 7"
+    assert php(suite, application(site) + first + symfony + registration + laravel + own_lock) == "false throws 7"
     assert site.server.call("MGET", "seat:{42}:guest", "invoice:{7}:state") == ["alice", "paid"]
     site.server.call("SELECT", 1)
     assert site.server.call("GET", "app:order:{7}:state") == "paid"
+
+
+def test_the_advice_for_laravel_fits_the_setup_of_failover(site: Site, suite: str) -> None:
+    limit_ms = re.findall(r"redislock.max-ttl-ms (\d+)", (ROOT / "docs/FAILOVER.md").read_text())[0]
+    Group(site).old.call("CONFIG", "SET", "redislock.max-ttl-ms", limit_ms)
+    _, _, _, registration, _ = blocks(PAGE, "PHP", "php")
+    code = f"""{application(site)} {registration}
+        try {{ echo json_encode([Cache::lock('a')->get(), Cache::lock('b')->block(5)]); }}
+        catch (RedisLock\\LockError $error) {{ echo $error->getMessage(); }}"""
+    assert "max-ttl-ms" in php(suite, code)
+    (advice,) = re.findall(r"`(\$foreverSeconds = \w+)`", (ROOT / PAGE).read_text())
+    assert php(suite, re.sub(r"\$foreverSeconds = \w+", advice, code)) == "[true,true]"
 
 
 def run_ruby(site: Site, holder: Holder, code: str) -> None:
