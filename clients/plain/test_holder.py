@@ -1,5 +1,6 @@
 """Runs the holder at the top of docs/CLIENTS.md."""
 
+import re
 import sys
 import threading
 import time
@@ -11,9 +12,10 @@ from typing import Any
 
 import pytest
 import redis
+from group import Group
 from proxy import Rewrite
 from scene import SHORT_S, blocks, output, share_locks
-from servers import eventually
+from servers import ROOT, eventually
 from site_under_test import Site
 
 Guard = Callable[..., Any]
@@ -112,6 +114,30 @@ def test_the_release_is_repeated_after_loading(site: Site) -> None:
     load_hold(site.add_proxy(refuse_release).port)("k", lambda guard, check: None)
     assert not refusals
     assert not site.server.call("EXISTS", "k")
+
+
+@pytest.mark.parametrize("old_role", ["master", "replica"])
+def test_the_release_reaches_the_new_master(site: Site, old_role: str) -> None:
+    group = Group(site)
+
+    def work(guard: Guard, check: Check) -> None:
+        group.fail_over()
+        if old_role == "replica":
+            group.old.call("REPLICAOF", "127.0.0.1", group.new.port)
+        raise LookupError  # After a failed work, the release is the first command.
+
+    with pytest.raises(LookupError):
+        load_hold(group.proxy.port)("k", work)
+    assert not group.new.call("EXISTS", "k")
+
+
+def test_the_commands_with_a_mark_run_as_typed(site: Site) -> None:
+    read, write = re.findall(r"`(guard\(.*?\))`", (ROOT / "docs/CLIENTS.md").read_text())
+
+    def work(guard: Guard, check: Check) -> list[Any]:
+        return [eval(step, {"guard": guard}) for step in (read, write, read)]
+
+    assert load_hold(site.server.port)("page:{7}", work) == [[None, None], b"OK", [b"8", b"done"]]
 
 
 @pytest.mark.parametrize(("ending", "is_held"), [("sys.exit", 0), ("os._exit", 1)])
