@@ -1,4 +1,4 @@
-"""Checks what docs/CLIENTS.md says about PHP, Ruby and Lua: first the trap, and then the advice."""
+"""Checks what docs/CLIENTS.md says about PHP, Ruby, Lua and connections: first the trap, and then the advice."""
 
 import json
 import re
@@ -12,8 +12,10 @@ from typing import Any
 
 import pytest
 import redis
+from group import Group, wait_for_grants
 from scene import SHORT_S, SUITES, php, ruby, ruby_clients
 from servers import PATIENCE_S, ROOT, eventually
+from setups import wait_for_link
 from site_under_test import Site
 
 PAGE = (ROOT / "docs/CLIENTS.md").read_text()
@@ -255,3 +257,20 @@ def test_lua_keeps_the_digits_of_a_token_only_as_advised(site: Site) -> None:
     for rounded in "tostring(token)", "'' .. token", "cjson.encode(token)":
         with pytest.raises(redis.ResponseError, match="not an integer"):
             fence(rounded)
+
+
+def test_a_shared_connection_gets_one_grant_for_each_round_trip_to_a_replica(site: Site) -> None:
+    assert "a shared connection gets one grant for each round trip to a replica" in PAGE
+    group = Group(site)
+    group.proxy.round_trip_s = 0.05
+    for replica in group.new, group.other:
+        replica.call("REPLICAOF", "127.0.0.1", group.proxy.port)
+        wait_for_link(replica)
+    wait_for_grants(group.old)
+    pipeline = group.old.client.pipeline(transaction=False)
+    for number in range(10):
+        pipeline.execute_command("LOCK.ACQUIRE", number, "alice", 30_000)  # type: ignore[no-untyped-call]
+    started_at = time.monotonic()
+    replies = pipeline.execute(raise_on_error=False)  # A stall of the machine can leave a grant unconfirmed.
+    round_trips = (time.monotonic() - started_at) / group.proxy.round_trip_s
+    assert 0 < sum(isinstance(reply, int) for reply in replies) <= round_trips
