@@ -8,8 +8,9 @@ from scene import SHORT_S, Holder, Settings, ask, count_extensions, holders
 from servers import eventually
 from site_under_test import Site
 
+# This version remembers its master. That of bookworm asks the sentinels for each connection.
+REDIS_RB = Holder("trixie", "ruby", "redis-rb")
 each_php_client = pytest.mark.parametrize("holder", holders("php"), ids=str)
-each_ruby_client = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
 each_client = pytest.mark.parametrize("holder", holders("php", "ruby"), ids=str)
 
 
@@ -55,8 +56,11 @@ def let_ruby_idle() -> None:
     time.sleep(1.1)
 
 
-@each_ruby_client
-@pytest.mark.parametrize("fate", ["dead", "replica"])
+@pytest.mark.parametrize(
+    ("holder", "fate"),
+    [*((holder, "dead") for holder in holders("ruby")), (REDIS_RB, "replica")],
+    ids=str,
+)
 def test_the_first_write_of_ruby_reaches_the_new_master(site: Site, holder: Holder, fate: str) -> None:
     group = Group(site)
     alice = holder.start(site, group.sentinel.port, Settings(sentinel=True))
@@ -71,11 +75,20 @@ def test_the_first_write_of_ruby_reaches_the_new_master(site: Site, holder: Hold
     assert group.new.call("GET", "n") == "1"
 
 
+def test_the_release_of_ruby_leaves_a_frozen_master(site: Site) -> None:
+    group = Group(site)
+    alice = REDIS_RB.start(site, group.sentinel.port, Settings(sentinel=True, timeout=SHORT_S))
+    ask(alice, "lock k", "held")
+    group.fail_over()
+    ask(alice, "guard GET data", "ok")  # The connection is not idle now, so no PING precedes the release.
+    group.old.freeze()
+    ask(alice, "fail", "failed")
+    assert not group.new.call("EXISTS", "k")
+
+
 def test_ruby_renews_on_the_new_master(site: Site) -> None:
     group = Group(site)
-    alice = Holder("trixie", "ruby", "redis-rb").start(
-        site, group.sentinel.port, Settings(sentinel=True, ttl=2 * SHORT_S)
-    )
+    alice = REDIS_RB.start(site, group.sentinel.port, Settings(sentinel=True, ttl=2 * SHORT_S))
     ask(alice, "lock k", "held")
     # The thread for renewals looks for the master only when it first renews.
     eventually("the thread renews", lambda: count_extensions(group.old) >= 2)
@@ -86,7 +99,7 @@ def test_ruby_renews_on_the_new_master(site: Site) -> None:
 
 def test_ruby_keeps_a_healthy_master_without_its_sentinels(site: Site) -> None:
     sentinel = site.use_sentinel(replicas=0)
-    alice = Holder("trixie", "ruby", "redis-rb").start(site, sentinel.port, Settings(sentinel=True))
+    alice = REDIS_RB.start(site, sentinel.port, Settings(sentinel=True))
     ask(alice, "lock k", "held")
     sentinel.kill()
     let_ruby_idle()
