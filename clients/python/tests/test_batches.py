@@ -313,7 +313,7 @@ def test_a_loop_ends_cleanly_while_a_batch_has_no_reply(setup: Single, run: Run)
     assert program.read("tasks") == "0"
 
 
-def test_urgent_jobs_get_seven_of_eight_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_urgent_jobs_get_31_of_32_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     """Releases are urgent, and requests are not."""
     monkeypatch.setattr(_background, "MAX_THREADS", 1)
     pool, are_queued = _background.ThreadPool(), threading.Event()
@@ -323,8 +323,8 @@ def test_urgent_jobs_get_seven_of_eight_turns(monkeypatch: pytest.MonkeyPatch) -
         are_queued.wait(PATIENCE_S)
 
     pool.submit(hold_up)
-    for urgent in [False] * 50 + [True] * 50:
+    for urgent in [False] * 50 + [True] * 200:
         pool.submit(partial(order.append, urgent), urgent=urgent)
     are_queued.set()
-    eventually("all jobs have run", lambda: len(order) == 100)
-    assert order[:40].count(False) == 5
+    eventually("all jobs have run", lambda: len(order) == 250)
+    assert order[:160].count(False) == 5
