@@ -14,7 +14,7 @@ process.removeAllListeners('warning');
 
 const pass = (ms: number) => advance(ms, () => false);
 
-/** A server that grants all keys but `taken`. Each connection replies in order. */
+/** A server that grants all keys but those that begin with `taken`. Each connection replies in order. */
 class Network implements Driver {
   readonly prefix = '';
   readonly watchers = new Set<() => void>();
@@ -38,7 +38,7 @@ class Network implements Driver {
       this.sent.push(command.join(' '));
       const written = this.writesLate ? new Promise<void>(afterWriting) : undefined;
       const turn = latest.catch(ignore).then(() => written);
-      latest = turn.then(this.beforeReply).then(() => (command[1] === 'taken' ? null : 1));
+      latest = turn.then(this.beforeReply).then(() => (String(command[1]).startsWith('taken') ? null : 1));
       return latest;
     };
     const open: Transport['open'] = (onBreak) => {
@@ -270,6 +270,15 @@ scene('nothing is sent soon after the last lock', async (network) => {
   await pass(30_000);
   assert.deepEqual(network.sent, []);
   assert.equal(await network.outcome(100), 'ok');
+});
+
+scene('a crowd of short waits gets its replies if each connection opens slowly', async (network) => {
+  network.open = () => sleep(4000);
+  network.beforeReply = () => sleep(1);
+  assert.equal(await network.outcome(5000), 'ok');
+  const outcomes = Array.from({ length: 60 }, (_, index) => network.start(1, `taken${index}`, { wait: 1000 }));
+  await pass(9000);
+  assert.deepEqual(outcomes.flat(), Array(60).fill('TakenError'));
 });
 
 scene('after a rest, a short wait has time for a check and an opening', async (network) => {
