@@ -51,7 +51,7 @@ export class GuardedCall implements Turn {
     private readonly command: Command,
     private readonly wantsBuffers: boolean,
   ) {
-    this.holder = router.holders.find(key, token);
+    this.holder = router.holders.find(key, Number(token)); // JavaScript can pass a string.
     this.isCommit = command[0] === 'LOCK.COMMIT';
     this.travelsAlone = this.isCommit;
   }
@@ -105,7 +105,9 @@ export class GuardedCall implements Turn {
     if (!hasWaited && !this.isCommit) return;
     const ended = this.holder ? this.holder.currentLoss() : this.isCommit && this.endReason(undefined);
     if (ended) throw ended as Error;
-    // Otherwise each command of a long line would add its own timeout to the outage.
+    // TRYAGAIN concerns only the keys of its own command, and takes no timeout.
+    if (!this.isCommit && hasCode(line.trouble, 'TRYAGAIN')) return;
+    // In an outage, each command of a long line would add its own timeout.
     if (line.trouble && !this.mayTryAt(now(), line.trouble)) throw this.endReason(line.trouble);
   }
 

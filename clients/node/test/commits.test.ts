@@ -72,6 +72,19 @@ suite('commits', {
     assert.deepEqual(await redis.lrange('list', 0, -1), numbers(100));
   },
 
+  async 'a guard whose token is a string comes before the release'(scene) {
+    const { locks, redis } = await scene.simple();
+    const hold = await locks.acquire('k');
+    await eventually('guards have their own connection', async () => {
+      await locks.using('other', () => hold.guard('GET', 'a'));
+      return /cmd=lock.guard/i.test(String(await redis.client('LIST')));
+    });
+    // A burst fills the connection of the guards, so a release on another one would be faster.
+    const value = 'x'.repeat(100_000);
+    const guards = times(100, () => locks.guard('k', String(hold.token) as never, 'SET', 'a', value));
+    await Promise.all([guards, hold.release()]);
+  },
+
   async 'calls after the end of the work do not delay the release'(scene) {
     const { locks, redis } = await scene.simple();
     const hold = await locks.acquire('k');
@@ -191,6 +204,18 @@ suite('commits, with one client', {
     const hold = await locks.acquire('k');
     await Promise.all([hold.guard('SET', 'a', 'first'), hold.guard('SET', 'b', 'second')]);
     await hold.release();
+  },
+
+  async 'a guard before the release is sent although the key of an earlier one is moving'() {
+    const guardReply = ([, key]: string[]) => {
+      if (key === 'moving') throw new Error('TRYAGAIN for a long time');
+      return 'OK';
+    };
+    const locks = new MemoryLocks({ guardReply });
+    const hold = await locks.acquire('k');
+    const refused = assert.rejects(hold.guard('GET', 'moving'));
+    await eventually('the guard is repeated', () => locks.writes.length >= 2);
+    await Promise.all([refused, hold.guard('SET', 'a', 1), hold.release()]);
   },
 
   async 'repeats travel together once the first has worked'() {
