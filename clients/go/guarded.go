@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -167,8 +168,7 @@ func (g *guarded) awaitOtherMaster(ctx context.Context, silent try) bool {
 // send makes one try.
 func (g *guarded) send(ctx context.Context) try {
 	ro := g.client.router
-	token := &watchedToken{number: g.token}
-	cmd := redis.NewCmd(ctx, append([]any{g.verb, g.key, token}, g.words...)...)
+	cmd := redis.NewCmd(ctx, append([]any{g.verb, g.key, g.token}, g.words...)...)
 	cmd.SetFirstKeyPos(1)
 	cmd.SetStepCount(1) // Otherwise, a cluster client first sends COMMAND to any node, which may be frozen.
 	if g.isCommit() && g.hold != nil {
@@ -180,12 +180,7 @@ func (g *guarded) send(ctx context.Context) try {
 	asked := ro.now()
 	t := ro.awaitGuardTurn(ctx, g.key)
 	defer t.end()
-	// If the reply is lost, the server may have run the command, so go-redis must not repeat the command.
-	err := g.client.redis.Process(ctx, once{cmd})
-	use := token.withdraw()
-	if use == tokenIsWritten {
-		cmd.Args()[2] = g.token
-	}
+	use, err := g.process(ctx, once{cmd})
 	t.record(lockReply{replied: ro.now(), err: err})
 	master := t.queue.name.subject
 	if err == nil || err == redis.Nil {
@@ -203,6 +198,35 @@ func (g *guarded) send(ctx context.Context) try {
 		g.setUnsettled(true) // before the commit leaves the count, so that a release sees one of the two
 	}
 	return outcome
+}
+
+// process passes a try to the client. If the reply is lost, the server may have run the command, so go-redis must not
+// repeat it.
+func (g *guarded) process(ctx context.Context, cmd once) (tokenUse, error) {
+	_, isOwn := g.client.redis.(*failover)
+	_, isInMemory := g.client.redis.(*memoryServer)
+	if !g.isCommit() && !isOwn && !isInMemory {
+		return g.processWithPlainToken(ctx, cmd)
+	}
+	token := &watchedToken{number: g.token}
+	cmd.Args()[2] = token
+	err := g.client.redis.Process(ctx, cmd)
+	use := token.withdraw()
+	if use == tokenIsWritten {
+		cmd.Args()[2] = g.token
+	}
+	return use, err
+}
+
+// processWithPlainToken serves the user's hooks and mocks, which expect an int64 as the token of a guard. Such a token
+// cannot be withdrawn, so that of a write always counts as written.
+func (g *guarded) processWithPlainToken(ctx context.Context, cmd once) (tokenUse, error) {
+	watched := watchedArgs{once: cmd, wereRead: new(atomic.Bool)}
+	err := g.client.redis.Process(ctx, watched)
+	if !watched.wereRead.Load() && isRead(g.words) {
+		return tokenIsUnread, err
+	}
+	return tokenIsWritten, err
 }
 
 // explain returns the error of a call whose last try has failed.

@@ -27,6 +27,18 @@ func (u tokenUse) mayHaveLeft(err error) bool {
 	return u == tokenIsWritten || isOfConnection
 }
 
+// watchedArgs is a command that notices when go-redis or a hook reads its arguments.
+type watchedArgs struct {
+	once
+	wereRead *atomic.Bool
+}
+
+// Args implements [redis.Cmder].
+func (w watchedArgs) Args() []any {
+	w.wereRead.Store(true)
+	return w.once.Args()
+}
+
 // watchedToken is an argument that notices when go-redis writes it. The errors of go-redis do not show whether a
 // connection has failed before or after its command. But no server can have a token that nobody has read.
 type watchedToken struct {
