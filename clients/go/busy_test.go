@@ -147,6 +147,25 @@ func TestTheLimitForASilentConnectionLeavesANewOneMoreTime(t *testing.T) {
 	}
 }
 
+func TestASlowLoginWorksAfterTheFirstLockWithMinIdleConns(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	var loginMs atomic.Int64
+	loginMs.Store(1)
+	client := closing(t, redis.NewClient(&redis.Options{
+		Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, MinIdleConns: 2,
+		OnConnect: func(ctx context.Context, conn *redis.Conn) error {
+			return conn.Do(ctx, "WAIT", 1, loginMs.Load()).Err()
+		},
+	}))
+	logger, _ := logFile(t)
+	locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(20*time.Second)))
+	check(t, locks.Do(t.Context(), "first", nothing))
+	loginMs.Store(6000)
+	check(t, s.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
+	check(t, locks.Do(t.Context(), "second", nothing))
+}
+
 // distant returns a client whose command takes longer.
 func distant(t *testing.T, options *redis.Options, command string, delay time.Duration) *redis.Client {
 	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
