@@ -107,7 +107,7 @@ final class GuardedCall {
         if (isCommit) return Verdict.END;
         if (reply.is("CLUSTERDOWN")) return Verdict.REPEAT;
         if (!Reads.has(words.get(0).toString())) return Verdict.END;
-        if (reply.isSilence()) return router.hasOneAddress() ? Verdict.END : Verdict.REPEAT_ON_ANOTHER_MASTER;
+        if (reply.isTimeout()) return router.hasOneAddress() ? Verdict.END : Verdict.REPEAT_ON_ANOTHER_MASTER;
         boolean isBroken = !reply.isFromServer() && breaks <= MAX_BREAKS;
         return isBroken || reply.is("UNBLOCKED") ? Verdict.REPEAT : Verdict.END;
     }

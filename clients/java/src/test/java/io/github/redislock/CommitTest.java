@@ -7,6 +7,9 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.lettuce.core.ClientOptions;
+import io.lettuce.core.RedisClient;
+import io.lettuce.core.TimeoutOptions;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -80,6 +83,18 @@ class CommitTest extends Scene {
         hold.lost().get();
         assertThrows(UnconfirmedException.class, hold::close);
         commit.get();
+    }
+
+    @Test
+    void aReadIsNotRepeatedAfterTheTimeoutOfTheClient() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        RedisClient client = closeLater(RedisClient.create(proxy.uri()));
+        TimeoutOptions timeout = TimeoutOptions.enabled(Duration.ofSeconds(2));
+        client.setOptions(ClientOptions.builder().timeoutOptions(timeout).build());
+        Hold hold = closeLater(Locks.of(client)).acquire("k", LONG);
+        proxy.fallsSilentAt.set("LOCK.GUARD");
+        assertThrows(LockException.class, () -> hold.guard("GET", "count"));
+        assertEquals(1, server.calls("lock.guard"));
     }
 
     @Test
