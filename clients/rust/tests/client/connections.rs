@@ -232,3 +232,23 @@ async fn the_first_guarded_command_may_take_long_while_later_connections_answer(
     SLOW_FROM.get_or_init(now);
     guard.guard::<()>(&redis::Cmd::set("guest", "alice")).await.expect("a reply");
 }
+
+/// The command has the only connection of its runtime. Its delay stands for a large value.
+#[test]
+fn a_guarded_command_may_take_long_while_another_runtime_gets_replies() {
+    static IS_NEXT_SLOW: AtomicBool = AtomicBool::new(false);
+    let server = Server::start();
+    let proxy = Proxy::with_delay(|_, _| {
+        if IS_NEXT_SLOW.swap(false, Ordering::Relaxed) {
+            std::thread::sleep(SECOND * 24);
+        }
+    });
+    proxy.lead_to(server.port());
+    let holder = tokio::runtime::Runtime::new().expect("a runtime");
+    let writer = tokio::runtime::Runtime::new().expect("a runtime");
+    let guard = holder.block_on(seat(proxy.port()).acquire()).expect("a free lock");
+    let write = redis::Cmd::set("guest", "alice");
+    writer.block_on(guard.guard::<()>(&write)).expect("a reply");
+    IS_NEXT_SLOW.store(true, Ordering::Relaxed);
+    writer.block_on(guard.guard::<()>(&write)).expect("a late reply");
+}
