@@ -91,13 +91,20 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("patient")
 async def test_each_call_gets_its_own_reply(library: Any, setup: Single) -> None:
     crowd = Crowd(library, setup)
-    kinds = random.Random(1)
+    choices = random.Random(1)
+    keys = [f"key:{number}:{index}" for number in range(CALLERS) for index in range(3)]
+    kinds = {key: choices.choice(["free", "taken", "string"]) for key in keys}
+    # Inside the turns, these commands would block the event loop. On a busy machine, no calls would then queue up.
+    for key, kind in kinds.items():
+        if kind == "taken":
+            setup.server.call("LOCK.ACQUIRE", key, "other", 600_000)
+        elif kind == "string":
+            setup.server.call("SET", key, "text")
 
     async def turn(key: str) -> None:
-        kind = kinds.choice(["free", "taken", "string"])
+        kind = kinds[key]
         if kind == "free":
             return await crowd.turn(key)
-        setup.server.call(*(["LOCK.ACQUIRE", key, "other", 60_000] if kind == "taken" else ["SET", key, "text"]))
         with pytest.raises(redislock.LockTaken, match="others hold" if kind == "taken" else "WRONGTYPE"):
             await crowd.locks.acquire(key, wait=0)
         setup.server.call("DEL", key)
