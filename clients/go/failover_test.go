@@ -118,10 +118,12 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	t.Parallel()
 	old, next := startServer(t), startServer(t)
-	sound := startSentinel(t, next, "sentinel config-epoch main 1")
+	third := startServer(t)
+	third.kill()
+	sound := startSentinel(t, next, "sentinel config-epoch main 1", knows(third, "c"))
 	// The other sentinel must not hear of the listed one, or it would correct its view.
 	check(t, sound.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
-	listed := startSentinel(t, old, knows(sound))
+	listed := startSentinel(t, old, knows(sound, "b"), knows(third, "c"))
 	check(t, next.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
 	logger, logged := logFile(t)
 	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
@@ -137,9 +139,31 @@ func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	}
 }
 
-// knows returns the setting with which a sentinel remembers another one.
-func knows(other *server) string {
-	return "sentinel known-sentinel main " + strings.Replace(other.address, ":", " ", 1) + " " + strings.Repeat("a", 40)
+func TestNewFailoverIgnoresAnotherGroupAtAnAnnouncedAddress(t *testing.T) {
+	t.Parallel()
+	own, foreign, third := startServer(t), startServer(t), startServer(t)
+	third.kill()
+	// Behind NAT, two groups can have the same addresses. Only the IDs differ.
+	stranger := startSentinel(t, foreign, "sentinel config-epoch main 1", knows(third, "d"))
+	check(t, stranger.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
+	listed := startSentinel(t, own, knows(stranger, "b"), knows(third, "c"))
+	check(t, own.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
+	logger, logged := logFile(t)
+	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
+	eventually(t, "the package warns of its lone sentinel", func() bool {
+		if locks.Do(t.Context(), "key", nothing) == nil {
+			t.Fatal("the lock has a second holder")
+		}
+		return logged("cut off") == 1
+	})
+	if err := locks.Do(t.Context(), "key", nothing); !errors.Is(err, redislock.ErrTaken) {
+		t.Fatal(err)
+	}
+}
+
+// knows returns the setting with which a sentinel remembers another one, whose ID repeats the digit.
+func knows(other *server, digit string) string {
+	return "sentinel known-sentinel main " + strings.Replace(other.address, ":", " ", 1) + " " + strings.Repeat(digit, 40)
 }
 
 func TestNewFailoverAcceptsADialTimeoutWithoutALimit(t *testing.T) {
