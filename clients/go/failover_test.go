@@ -3,6 +3,7 @@ package redislock_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"runtime/pprof"
 	"slices"
@@ -118,12 +119,20 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	t.Parallel()
 	old, next := startServer(t), startServer(t)
-	third := startServer(t)
-	third.kill()
-	sound := startSentinel(t, next, "sentinel config-epoch main 1", knows(third, "c"))
+	// Both sentinels know this replica, which shows that they watch one group. It passes none of their messages on.
+	replica := startServer(t, "--replicaof", strings.Replace(old.address, ":", " ", 1))
+	replica.forbid(t, "subscribe")
+	knowsReplica := "sentinel known-replica main " + strings.Replace(replica.address, ":", " ", 1)
+	sound := startSentinel(t, next, "sentinel config-epoch main 1", knowsReplica)
 	// The other sentinel must not hear of the listed one, or it would correct its view.
 	check(t, sound.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
-	listed := startSentinel(t, old, knows(sound, "b"), knows(third, "c"))
+	listed := startSentinel(t, old, knows(sound, "b"), knowsReplica)
+	id := replica.InfoMap(t.Context(), "server").Item("Server", "run_id")
+	for _, sentinel := range []*server{sound, listed} {
+		eventually(t, "the sentinel has reached the replica", func() bool {
+			return strings.Contains(fmt.Sprint(sentinel.Do(t.Context(), "SENTINEL", "REPLICAS", "main").Val()), id)
+		})
+	}
 	check(t, next.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
 	logger, logged := logFile(t)
 	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
@@ -143,8 +152,8 @@ func TestNewFailoverIgnoresAnotherGroupAtAnAnnouncedAddress(t *testing.T) {
 	t.Parallel()
 	own, foreign, third := startServer(t), startServer(t), startServer(t)
 	third.kill()
-	// Behind NAT, two groups can have the same addresses. Only the IDs differ.
-	stranger := startSentinel(t, foreign, "sentinel config-epoch main 1", knows(third, "d"))
+	// Behind NAT, two groups can have the same addresses. With copied files, their sentinels have the same IDs too.
+	stranger := startSentinel(t, foreign, "sentinel config-epoch main 1", knows(third, "c"))
 	check(t, stranger.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
 	listed := startSentinel(t, own, knows(stranger, "b"), knows(third, "c"))
 	check(t, own.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
