@@ -106,3 +106,14 @@ def test_ruby_keeps_a_healthy_master_without_its_sentinels(site: Site) -> None:
     ask(alice, "guard SET data 7", "ok")
     ask(alice, "done", "ok")
     assert not site.server.call("EXISTS", "k")
+
+
+def test_ruby_keeps_its_master_after_an_error_while_the_sentinels_are_down(site: Site) -> None:
+    sentinel = site.use_sentinel(replicas=0)
+    alice = REDIS_RB.start(site, sentinel.port, Settings(sentinel=True))
+    ask(alice, "lock k", "held")
+    sentinel.kill()
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    assert "NOREPLICAS" in ask(alice, "guard SET data 7", "error")
+    site.server.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    ask(alice, "guard SET data 7", "ok")
