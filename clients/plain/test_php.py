@@ -42,6 +42,8 @@ def test_predis_without_exceptions_takes_no_error_for_a_token(site: Site, suite:
 
 
 def move_slot(slot: int, source: Server, target: Server) -> None:
+    # An import raises the target's epoch. Otherwise, a heartbeat of the source could take the slot back.
+    target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.call("CLUSTER", "MYID"))
     for node in target, source:
         node.call("CLUSTER", "SETSLOT", slot, "NODE", target.call("CLUSTER", "MYID"))
 
@@ -198,7 +200,10 @@ def test_a_signal_handler_can_extend_during_a_command_of_predis(site: Site, suit
     assert php(suite, code) == "extended seven extended seven"
 
 
-def interrupt_a_waiting_job(site: Site, holder: Holder, handler: str) -> Process:
+WAIT_OF_LARAVEL = r"(new RedisLock\LaravelStore($locks, 900, $redis))->lock('k', 600)->block(30)"
+
+
+def interrupt_a_waiting_job(site: Site, holder: Holder, handler: str, wait: str = WAIT_OF_LARAVEL) -> Process:
     """Sends the alarm of Laravel's queue worker to a job that waits for `k`, and then frees the key."""
     code = f"""
         require '{HERE}/prelude.php';
@@ -207,8 +212,12 @@ def interrupt_a_waiting_job(site: Site, holder: Holder, handler: str) -> Process
         $locks = new RedisLock\\Locks(fn () => $redis->resolve('default')->client());
         pcntl_async_signals(true);
         pcntl_signal(SIGALRM, function () {{ {handler} }});
-        (new RedisLock\\LaravelStore($locks, 900, $redis))->lock('k', 600)->block(30);
-        echo "held\\n";"""
+        try {{
+            {wait};
+            echo "held\\n";
+        }} catch (RedisLock\\LockLost $loss) {{
+            echo $loss->getMessage(), "\\n";
+        }}"""
     site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
     job = site.start(program(holder.suite, "php"), "-r", code)
     eventually("the job waits", lambda: site.server.waiters("k"))
@@ -237,6 +246,13 @@ def test_a_job_that_survives_its_signal_gets_the_full_lease(site: Site, holder: 
         site.server.call("DEL", "k")  # The test need not wait for the end of the first lease.
     ask(job, "return", "held")
     assert lease_left_ms(site.server) > 500_000
+
+
+@pytest.mark.parametrize("holder", holders("laravel"), ids=str)
+def test_a_wait_hides_no_loss_that_a_signal_handler_reports(site: Site, holder: Holder) -> None:
+    handler = r"(new RedisLock\Hold($GLOBALS['locks']->connection, 'outer', 'alice', 1))->extend(1000);"
+    job = interrupt_a_waiting_job(site, holder, handler, "$locks->acquire('k', 600_000, 30_000)")
+    job.read("the lock outer is lost")
 
 
 def test_symfony_shares_promotes_and_serializes_a_lock(site: Site, suite: str) -> None:
