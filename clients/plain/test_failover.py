@@ -80,7 +80,7 @@ def test_the_release_of_ruby_leaves_a_frozen_master(site: Site) -> None:
     alice = REDIS_RB.start(site, group.sentinel.port, Settings(sentinel=True, timeout=SHORT_S))
     ask(alice, "lock k", "held")
     group.fail_over()
-    ask(alice, "guard GET data", "ok")  # The connection is not idle now, so no PING precedes the release.
+    ask(alice, "guard GET data", "ok")  # The connection is not idle now, so no ROLE precedes the release.
     group.old.freeze()
     ask(alice, "fail", "failed")
     assert not group.new.call("EXISTS", "k")
