@@ -3,7 +3,8 @@
 import re
 
 import pytest
-from servers import PATIENCE_S, ROOT, Server, eventually
+from failover_page import FAILOVER
+from servers import PATIENCE_S, Server, eventually
 from site_under_test import Site
 from test_helm_values import Release, locking, server_lines
 
@@ -23,7 +24,7 @@ class Rollout(Release):
         return True
 
     def has_settled(self) -> bool:
-        [function] = re.findall(r"^has_recovered\(\).*?^}$", (ROOT / "docs/FAILOVER.md").read_text(), re.M | re.S)
+        [function] = re.findall(r"^has_recovered\(\).*?^}$", FAILOVER, re.M | re.S)
         ports = " ".join(str(pod.port) for pod in self.pods)
         function = function.replace("redis-1 redis-2 redis-3", ports).replace(" -h ", " -p ")
         return self.site.shell(f"{function}\nhas_recovered; echo $?").stdout == "0\n"

@@ -1,9 +1,9 @@
 //! Tests `make install` and `make uninstall` in a temporary root directory.
 
-use crate::ROOT;
 use crate::support::config::{binary, module};
 use crate::support::server::free_port;
 use crate::support::{Client, Process, eventually};
+use crate::{ROOT, read};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -43,7 +43,7 @@ fn a_server_starts_with_the_installed_settings_and_uninstall_leaves_nothing() {
     let root = tempfile::tempdir().expect("a folder");
     let root = root.path();
     make("install", root);
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/INSTALL.md")).expect("text");
+    let page = read("docs/INSTALL.md");
     for row in page.lines().filter_map(|line| line.strip_prefix("| `/usr/local/")) {
         let path = row.split('`').next().expect("a path");
         assert!(root.join("usr/local").join(path).exists(), "{path} is not installed");
@@ -74,7 +74,7 @@ fn run_on_copy(script: &str, folder: &Path) {
 /// If redis.conf loaded the module twice, the server would not start.
 #[test]
 fn the_commands_that_install_can_be_repeated() {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/INSTALL.md")).expect("text");
+    let page = read("docs/INSTALL.md");
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let scripts: Vec<_> = blocks.filter(|block| block.contains("loadmodule")).collect();
     assert_eq!(scripts.len(), 2, "one from source, and one for the Debian package");
@@ -93,7 +93,7 @@ fn the_commands_that_install_can_be_repeated() {
 
 #[test]
 fn a_server_starts_with_the_example_of_redis_conf() {
-    let example = fs::read_to_string(Path::new(ROOT).join("redis.conf")).expect("text");
+    let example = read("redis.conf");
     let line = example.lines().find(|line| line.starts_with("loadmodule ")).expect("loadmodule");
     let built = format!("loadmodule {}", module().display());
     let folder = tempfile::tempdir().expect("a folder");

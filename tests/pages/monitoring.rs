@@ -1,15 +1,9 @@
 //! Checks that the files in packaging/monitoring match the server and docs/MONITORING.md. `make
 //! test-monitoring` tests the alerts and the dashboard with a real Prometheus.
 
-use crate::ROOT;
+use crate::read;
 use crate::support::{Client, Server, replica_of};
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
-
-fn read(path: &str) -> String {
-    fs::read_to_string(Path::new(ROOT).join(path)).expect("text")
-}
 
 fn names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let words = text.split(|it: char| !it.is_alphanumeric() && it != '_');

@@ -1,8 +1,6 @@
 //! Each package repeats a guarded read, so its list of reads must be the module's.
 
-use super::ROOT;
-use std::fs;
-use std::path::Path;
+use crate::read;
 
 /// Each file, and the marks before and after its list.
 const LISTS: [(&str, &str, &str); 5] = [
@@ -15,7 +13,7 @@ const LISTS: [(&str, &str, &str); 5] = [
 
 /// Returns the words of a source file between two marks.
 fn list_in(path: &str, start: &str, end: &str) -> Vec<String> {
-    let text = fs::read_to_string(Path::new(ROOT).join(path)).expect("a source file");
+    let text = read(path);
     let (_, rest) = text.split_once(start).expect("the start of the list");
     let (list, _) = rest.split_once(end).expect("the end of the list");
     let words = list.split(|it: char| !it.is_alphanumeric() && it != '_');

@@ -1,12 +1,11 @@
 //! Checks that the servers log the messages in the section "The server does not start" of
 //! docs/INSTALL.md.
 
-use crate::ROOT;
+use crate::read;
 use crate::support::Server;
 use crate::support::config::module;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
 /// The messages that appear only on another system, or only if the server does not run as root.
 const ELSEWHERE: [&str; 5] = [
@@ -19,7 +18,7 @@ const ELSEWHERE: [&str; 5] = [
 
 /// Returns the messages in the first column of the table.
 fn messages() -> Vec<String> {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/INSTALL.md")).expect("text");
+    let page = read("docs/INSTALL.md");
     let section = page.split("\n## The server does not start\n").nth(1).expect("a section");
     let section = section.split("\n## ").next().expect("text");
     let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());

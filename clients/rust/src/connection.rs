@@ -56,8 +56,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 ///
 /// - A broken or retired connection never becomes usable again.
 /// - At most one `check` runs at a time.
-/// - `retire` and `set_aside` fail no command, and `send` does not test the state. Whoever chooses
-///   a connection must ask `is_usable`.
+/// - `retire` and `set_aside` fail no command, and `send` does not test the state. So the caller
+///   must check `is_usable` when it chooses a connection.
 /// - An error reply moves `last_reply` too, because it shows that the connection works. The reply
 ///   to a dropped `send` does not, which is why `send_in_task` exists.
 /// - `last_outage` does not affect the state. It keeps a wait from taking the replies during an
