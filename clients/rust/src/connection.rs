@@ -37,8 +37,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 ///
 /// A connection is in the first of these states that applies. Only the last two are usable.
 ///
-/// - Broken: `is_broken` has changed or lost its sender. The socket has closed, the server has
-///   ended a shard subscription, or the runtime has ended.
+/// - Broken: the socket has closed, the server has ended a shard subscription, or the runtime has
+///   ended. The channel `is_broken` reports that with a new value, or by closing.
 /// - Retired: `is_retired` is set. `send` sets it after a failure without a reply.
 ///   `Master::distrust` sets it after the error of an old master, and a quorum does so after
 ///   silence.
@@ -49,8 +49,9 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// - Active: the connection has opened or replied more recently.
 ///
 /// `silent` only measures, and its caller decides what follows. When a command runs out of
-/// patience, the router calls `Master::set_aside`. That also sets aside the master's other
-/// connections in this runtime's lanes, if they have had no reply for as long.
+/// patience, the router calls `Master::set_aside`. A firewall that has dropped one connection has
+/// probably dropped others. So that call also checks this runtime's other connections for commands
+/// to that master. It sets aside each one that has had no reply during the same silence.
 ///
 /// Invariants:
 ///
@@ -137,8 +138,9 @@ impl Connection {
         *lock(&self.last_reply)
     }
 
-    /// Returns the time of the latest reply, unless an outage has shown since `start`. Refusals of
-    /// cancelled requests then come between its errors, and are no progress either.
+    /// Returns the time of the latest reply, or `None` if the server has reported an outage since
+    /// `start`. During an outage, the server still refuses cancelled requests. Those replies must
+    /// not count as progress.
     pub fn last_progress(&self, start: BootTime) -> Option<BootTime> {
         let is_healthy = *lock(&self.last_outage) < Some(start);
         is_healthy.then(|| self.last_reply())
