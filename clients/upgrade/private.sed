@@ -83,5 +83,9 @@ s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
 /private void closeConnections(Proxy proxy, int openingMs)/a\
         eventually("the package is idle", () -> server.redis().clientList().split(" idle=[01] ").length == 2);
 
+# TIMING: This test of TypeScript gives Node 10 ms to call its destroy hooks. It now also waits for the immediates,
+# which come after the hooks even if the process has paused.
+s/sleep(10)\.then(() => open\.size)/sleep(10).then(() => new Promise(setImmediate)).then(() => open.size)/
+
 # ASSERTION: This test of Python forbids new public names. It now checks that each released name keeps its module.
 s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.items() >= expected.items()/

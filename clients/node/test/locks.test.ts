@@ -129,7 +129,7 @@ suite('tracing', {
   async 'only a request that has not ended is an open handle for Jest'(scene) {
     const program = scene.node(`
       import { createHook } from 'node:async_hooks';
-      import { setTimeout as sleep } from 'node:timers/promises';
+      import { setImmediate as nextTurn } from 'node:timers/promises';
       const open = new Map();
       const init = (id, type, _, resource) => type === 'RedisLock' && open.set(id, resource);
       createHook({ init, destroy: (id) => open.delete(id) }).enable();
@@ -137,9 +137,10 @@ suite('tracing', {
       const locks = new MemoryLocks();
       const hold = await locks.acquire('k');
       await locks.acquire('k', { wait: 0 }).catch(() => {});
-      console.log(await sleep(10).then(() => open.size));
+      // Node calls the destroy hooks just before the immediates. After a pause of the process, a timer comes earlier.
+      console.log(await nextTurn().then(() => open.size));
       await hold.release();
-      console.log(await sleep(10).then(() => open.size));`);
+      console.log(await nextTurn().then(() => open.size));`);
     assert.equal(await program.ended, 0, program.output);
     assert.equal(program.output, '1\n0\n');
   },
