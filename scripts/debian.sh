@@ -40,6 +40,8 @@ unpack() {
 wrap() {
   local folder=$1 program=$2 path=$3 loader libraries variable emulator=
   [ "$cpu" = "$(uname -m)" ] || emulator=qemu-$cpu
+  # Debian's programs for Arm sign their return addresses. QEMU's own algorithm for that is much faster than Arm's.
+  [ "$emulator" != qemu-aarch64 ] || emulator+=" -cpu max,pauth-impdef=on"
   # The link in lib64 can point to the host's loader.
   loader=$(find "$folder" \( -name 'ld-linux-*.so.*' -o -name 'ld-musl-*.so.*' \) ! -path '*/lib64/*' | head -1)
   libraries=$(find "$folder" -type d -path '*/lib/*-linux-gnu' | paste -sd:)
