@@ -93,10 +93,21 @@ func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
 // Only deadlines can free the connections of this client. Each lock takes another one that is silent.
 func TestAForgottenPoolRecoversWithOnlyTheTimeoutsOfContexts(t *testing.T) {
 	t.Parallel()
+	for _, idle := range []int{0, 1, 4} {
+		t.Run(fmt.Sprint("MinIdleConns ", idle), func(t *testing.T) {
+			t.Parallel()
+			recoverForgottenPool(t, idle)
+		})
+	}
+}
+
+func recoverForgottenPool(t *testing.T, idle int) {
 	const poolSize = 4
 	s := startServer(t)
 	var count, upTo atomic.Int64
-	options := &redis.Options{Addr: s.address, PoolSize: poolSize, ContextTimeoutEnabled: true, ReadTimeout: -1}
+	options := &redis.Options{
+		Addr: s.address, PoolSize: poolSize, MinIdleConns: idle, ContextTimeoutEnabled: true, ReadTimeout: -1,
+	}
 	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return muted{conn, count.Add(1), &upTo}, err
@@ -108,6 +119,8 @@ func TestAForgottenPoolRecoversWithOnlyTheTimeoutsOfContexts(t *testing.T) {
 	check(t, locks.Do(t.Context(), "key", nothing))
 	upTo.Store(count.Load())
 	together(t, poolSize, func(number int) error {
+		// In so small a pool, simultaneous callers could all count it as idle.
+		time.Sleep(time.Duration(number) * 50 * time.Millisecond)
 		_ = locks.Do(t.Context(), fmt.Sprint(number), nothing)
 		return nil
 	})
@@ -153,7 +166,7 @@ func TestASlowLoginWorksAfterTheFirstLockWithMinIdleConns(t *testing.T) {
 	var loginMs atomic.Int64
 	loginMs.Store(1)
 	client := closing(t, redis.NewClient(&redis.Options{
-		Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, MinIdleConns: 2,
+		Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, PoolSize: 2, MinIdleConns: 2,
 		OnConnect: func(ctx context.Context, conn *redis.Conn) error {
 			return conn.Do(ctx, "WAIT", 1, loginMs.Load()).Err()
 		},
