@@ -1,6 +1,6 @@
 //! Makes clusters, and migrates slots between their servers.
 
-use super::eventually::within;
+use super::eventually::{is_under_valgrind, within};
 use super::{Client, Server, eventually, until};
 use redis::Value;
 use std::time::Duration;
@@ -126,8 +126,11 @@ pub fn node() -> Server {
 }
 
 fn node_with(settings: &[&str]) -> Server {
-    let cluster =
-        ["cluster-enabled yes", "cluster-require-full-coverage no", "cluster-node-timeout 2000"];
+    // Under valgrind, a server can be silent for seconds. With the short timeout, the other node
+    // would then reply CLUSTERDOWN.
+    let timeout_ms = if is_under_valgrind() { 15_000 } else { 2_000 };
+    let timeout = format!("cluster-node-timeout {timeout_ms}");
+    let cluster = ["cluster-enabled yes", "cluster-require-full-coverage no", &timeout];
     Server::with(&[&cluster, settings].concat())
 }
 
