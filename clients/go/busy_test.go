@@ -119,8 +119,6 @@ func recoverForgottenPool(t *testing.T, idle int) {
 	check(t, locks.Do(t.Context(), "key", nothing))
 	upTo.Store(count.Load())
 	together(t, poolSize, func(number int) error {
-		// In so small a pool, simultaneous callers could all count it as idle.
-		time.Sleep(time.Duration(number) * 50 * time.Millisecond)
 		_ = locks.Do(t.Context(), fmt.Sprint(number), nothing)
 		return nil
 	})
