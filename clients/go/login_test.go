@@ -47,6 +47,22 @@ func TestHowManyCommandsGetTimeForALogin(t *testing.T) {
 	}
 }
 
+func TestASilentServerLeavesAnotherItsTimeForALogin(t *testing.T) {
+	t.Parallel()
+	ro := &router{redis: clientWithPool(t, 1, 1, 0)}
+	ro.lastReply.Store(1)
+	other := clientWithPool(t, 1, 1, 0)
+	other.Options().Addr = "other"
+	patient := 0
+	whileUnanswered(ro, func(context.Context) {
+		ro.redis = other
+		patient = countPatient(ro, 1)
+	})
+	if patient != 1 {
+		t.Error("the servers share one count")
+	}
+}
+
 func TestAClientWithoutContextTimeoutsGetsNoLimitForALogin(t *testing.T) {
 	t.Parallel()
 	client := clientWithPool(t, 1, 0, 0)
@@ -62,15 +78,20 @@ func countPatient(ro *router, commands int) (patient int) {
 		return 0
 	}
 	began := time.Now()
-	user := stubClient{process: func(ctx context.Context) {
+	whileUnanswered(ro, func(ctx context.Context) {
 		if deadline, _ := ctx.Deadline(); deadline.Sub(began) >= handshakeTime {
 			patient++
 		}
 		patient += countPatient(ro, commands-1)
-	}}
+	})
+	return patient
+}
+
+// whileUnanswered sends a command, and calls f with its context before the reply.
+func whileUnanswered(ro *router, f func(context.Context)) {
+	user := stubClient{process: f}
 	r := &request{router: ro, client: &Client{redis: user}, settings: &settings{keys: []string{"key"}}}
 	_ = r.process(context.Background(), nil)
-	return patient
 }
 
 // stubClient calls a function instead of sending a command.
