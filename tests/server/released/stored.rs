@@ -47,7 +47,12 @@ pub fn assert_whole(release: Release, server: &mut Server) {
     listener.reply().expect("a confirmation");
     for db in [0, 1] {
         client.say(&format!("SELECT {db}"));
-        assert_eq!(handed_over(&mut client), waiters_of(&locks, &format!("db {db}, key queue:")));
+        assert_eq!(
+            handed_over(&mut client),
+            waiters_of(&locks, &format!("db {db}, key queue:")),
+            "a waiter with BLOCK keeps its position for 10 s, and the server has run for {} s",
+            client.info("uptime_in_seconds")
+        );
         assert_eq!(listener.reply().expect("a message"), "[message, grants, bob]");
     }
     server.assert_healthy();
