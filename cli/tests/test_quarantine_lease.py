@@ -44,7 +44,9 @@ def crash_before_an_extension(site: Site, is_cluster: bool, lease_s: int, failov
     else:
         new.call("REPLICAOF", "NO", "ONE")
     follow(other, new, is_cluster)
-    eventually("the new master accepts writes", lambda: succeeds(new, "SET", "ready", 2))
+    # In a cluster, the replica may have followed by itself, and CLUSTER REPLICATE then closes its link. The master can
+    # accept a write before it notices that. Only an acknowledgement proves that the new link works.
+    eventually("the replica works", lambda: succeeds(new, "SET", "ready", 2) and new.call("WAIT", 1, 500) == 1)
     return new
 
 
