@@ -43,6 +43,9 @@ func TestHowManyCommandsGetTimeForALogin(t *testing.T) {
 					t.Errorf("round %d: %d commands instead of %d", round, got, c.want)
 				}
 			}
+			if len(ro.patientCommands.byClient) != 0 {
+				t.Error("the router keeps a client that has no commands")
+			}
 		})
 	}
 }
@@ -52,7 +55,6 @@ func TestASilentServerLeavesAnotherItsTimeForALogin(t *testing.T) {
 	ro := &router{redis: clientWithPool(t, 1, 1, 0)}
 	ro.lastReply.Store(1)
 	other := clientWithPool(t, 1, 1, 0)
-	other.Options().Addr = "other"
 	patient := 0
 	whileUnanswered(ro, func(context.Context) {
 		ro.redis = other
