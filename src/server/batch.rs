@@ -6,7 +6,7 @@
 use super::api::{Context, Name};
 use super::blocked::BlockedClient;
 use super::call::CallReply;
-use super::reply::Reply;
+use super::reply::{Reply, is_error};
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
 use std::rc::Rc;
@@ -99,7 +99,7 @@ impl Batch {
             return Reply::List(replies.into_iter().map(Reply::Encoded).collect());
         };
         let number = index + 1;
-        let error = String::from_utf8_lossy(&replies[index][1..]).replace('\0', " ");
+        let error = String::from_utf8_lossy(&replies[index][1..]);
         let error = error.trim_end_matches(['\r', '\n']);
         Reply::Error(if number == replies.len() {
             format!("HALTED at command {number}, so only the commands before it have run: {error}")
@@ -127,8 +127,4 @@ fn delete_expired(ctx: Context<'_>, keys: &[Name<'_>]) {
     if !missing.is_empty() {
         ctx.call(c"EXISTS", c"!EKv", &missing);
     }
-}
-
-fn is_error(encoded: &[u8]) -> bool {
-    encoded.starts_with(b"-")
 }

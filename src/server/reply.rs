@@ -4,6 +4,11 @@ use super::api::{Context, server};
 use super::call::CallReply;
 use std::ffi::{CString, c_char, c_long};
 
+/// An error can quote a key or an argument. If go-redis finds this sentence anywhere in an error, it
+/// takes the server for a replica, and sends the command again.
+const MISLEADING_QUOTE: &str = "-READONLY You can't write against a read only replica";
+const HARMLESS_QUOTE: &str = "-readonly You can't write against a read only replica";
+
 /// The complete reply to a command. The module sends the reply only after the command handler has
 /// returned, so a panic cannot cause a second reply.
 pub enum Reply {
@@ -50,13 +55,26 @@ impl Context<'_> {
                     self.reply(value);
                 }
             }
-            Reply::Error(text) => {
-                let text = CString::new(text.as_str()).unwrap_or_default();
-                // SAFETY: `Context` guarantees a valid pointer. The server copies the text.
-                unsafe { server!(RedisModule_ReplyWithError)(self.as_ptr(), text.as_ptr()) };
-            }
+            Reply::Error(text) => self.reply_error(text),
+            Reply::Forwarded(reply) if is_error(reply.encoded()) => self.forward_error(reply),
             Reply::Forwarded(reply) => reply.forward(self),
             Reply::Encoded(bytes) => self.reply_encoded(bytes),
+        }
+    }
+
+    fn reply_error(self, text: &str) {
+        // The server would turn the line breaks into spaces, and so could complete the sentence.
+        let text = text.replace(['\0', '\r', '\n'], " ");
+        let text = text.replace(MISLEADING_QUOTE, HARMLESS_QUOTE);
+        let text = CString::new(text).unwrap_or_default();
+        // SAFETY: `Context` guarantees a valid pointer. The server copies the text.
+        unsafe { server!(RedisModule_ReplyWithError)(self.as_ptr(), text.as_ptr()) };
+    }
+
+    fn forward_error(self, reply: &CallReply) {
+        match reply.error() {
+            Some(text) if text.contains(MISLEADING_QUOTE) => self.reply_error(&text),
+            _ => reply.forward(self),
         }
     }
 
@@ -70,6 +88,10 @@ impl Context<'_> {
             );
         }
     }
+}
+
+pub(super) fn is_error(encoded: &[u8]) -> bool {
+    encoded.starts_with(b"-")
 }
 
 fn count(elements: usize) -> c_long {
