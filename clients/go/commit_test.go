@@ -200,6 +200,37 @@ func TestAnErrorOfAHookFailsACommitAtOnce(t *testing.T) {
 	}
 }
 
+// deferringClient reports errors only in the command, as the AsyncAutoPipeline of newer versions of go-redis does.
+type deferringClient struct{ redis.UniversalClient }
+
+func (c deferringClient) Process(ctx context.Context, cmd redis.Cmder) error {
+	_ = c.UniversalClient.Process(ctx, cmd)
+	return nil
+}
+
+func TestAnErrorThatProcessDoesNotReturnFollowsTheRule(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
+	var reported error
+	client.AddHook(commitHook{send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		check(t, next(ctx, cmd))
+		cmd.(interface{ SetVal(any) }).SetVal(nil) // The reply is lost.
+		return reported
+	}})
+	locks := closing(t, redislock.New(deferringClient{client}))
+	mutex := locks.Mutex("k")
+	ctx := lock(t, t.Context(), mutex)
+	for _, reported = range []error{io.EOF, nil} {
+		_, err := locks.Commit(ctx, "k", mutex.Token(), increment)
+		expectKind(t, err, redislock.ErrUnconfirmed)
+	}
+	if count := s.Get(ctx, "count").Val(); count != "2" {
+		t.Error("two commits have counted to ", count)
+	}
+	expectKind(t, locks.Guard(ctx, "k", mutex.Token()+1, "INCR", "count").Err(), redislock.ErrLost)
+}
+
 func TestAGuardAfterTheReleaseWaitsForNoServer(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)

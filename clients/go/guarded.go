@@ -53,10 +53,8 @@ type try struct {
 // isInterrupted reports whether the server may have sent this error to a command that has run, and awaits its reply.
 func isInterrupted(err error) bool { return code(err) == "UNBLOCKED" || code(err) == "CLUSTERDOWN" }
 
-// mayHaveRun is for a try that has failed.
-func (t try) mayHaveRun() bool {
-	return t.isDelivered && (!isRefusal(t.err) || isInterrupted(t.err) || redis.HasErrorPrefix(t.err, "internal error"))
-}
+// mayHaveRun is for a try of a commit that has failed.
+func (t try) mayHaveRun() bool { return t.isDelivered && !provesNotRun(t.err) }
 
 type verdict int
 
@@ -210,7 +208,10 @@ func (g *guarded) process(ctx context.Context, cmd once) (tokenUse, error) {
 	}
 	token := &watchedToken{number: g.token}
 	cmd.Args()[2] = token
-	err := g.client.redis.Process(ctx, cmd)
+	err := g.complete(ctx, cmd)
+	if err == nil && g.isCommit() {
+		_, err = cmd.Slice() // If a hook has hidden an error, the replies are missing.
+	}
 	use := token.withdraw()
 	if use == tokenIsWritten {
 		cmd.Args()[2] = g.token
@@ -218,11 +219,19 @@ func (g *guarded) process(ctx context.Context, cmd once) (tokenUse, error) {
 	return use, err
 }
 
+// complete returns the outcome of a command. With AsyncAutoPipeline, Process returns at once, and only Err waits.
+func (g *guarded) complete(ctx context.Context, cmd redis.Cmder) error {
+	if err := g.client.redis.Process(ctx, cmd); err != nil {
+		return err
+	}
+	return cmd.Err()
+}
+
 // processWithPlainToken serves the user's hooks and mocks, which expect an int64 as the token of a guard. Such a token
 // cannot be withdrawn, so that of a write always counts as written.
 func (g *guarded) processWithPlainToken(ctx context.Context, cmd once) (tokenUse, error) {
 	watched := watchedArgs{once: cmd, wereRead: new(atomic.Bool)}
-	err := g.client.redis.Process(ctx, watched)
+	err := g.complete(ctx, watched)
 	if !watched.wereRead.Load() && isRead(g.words) {
 		return tokenIsUnread, err
 	}

@@ -5,6 +5,9 @@
 //!
 //! Once a command has run, the only errors are `HALTED`, `UNBLOCKED` and internal ones. Client
 //! libraries send a command again after words such as `TRYAGAIN` and `NOREPLICAS`.
+//!
+//! The packages recognize a refusal by its first words, which `docs/ERRORS.md` lists. So a new
+//! refusal must begin like one of those.
 
 use super::arguments::{Arguments, KEY};
 use super::{dispatch, guarded, plain};

@@ -1,5 +1,5 @@
 //! Checks the Markdown pages: their dialogues, links and figures, and the instructions for
-//! installation and monitoring. Also checks the packages' copies of the list of reads.
+//! installation and monitoring. Also checks the packages' lists of reads and of refusals.
 
 mod dialogues;
 mod figures;
@@ -7,6 +7,7 @@ mod install;
 mod links;
 mod monitoring;
 mod reads;
+mod refusals;
 mod start;
 
 use redis_lock_testkit as support;
@@ -25,6 +26,14 @@ struct Page {
 /// Returns the text of a file. `path` is relative to the root of the repository.
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(path)).expect(path)
+}
+
+/// Returns the text of a file between two marks.
+fn read_between(path: &str, start: &str, end: &str) -> String {
+    let text = read(path);
+    let (_, rest) = text.split_once(start).expect("the first mark");
+    let (between, _) = rest.split_once(end).expect("the second mark");
+    between.to_owned()
 }
 
 fn pages() -> Vec<Page> {

@@ -1,6 +1,6 @@
 //! Each package repeats a guarded read, so its list of reads must be the module's.
 
-use crate::read;
+use crate::read_between;
 
 /// Each file, and the marks before and after its list.
 const LISTS: [(&str, &str, &str); 5] = [
@@ -13,9 +13,7 @@ const LISTS: [(&str, &str, &str); 5] = [
 
 /// Returns the words of a source file between two marks.
 fn list_in(path: &str, start: &str, end: &str) -> Vec<String> {
-    let text = read(path);
-    let (_, rest) = text.split_once(start).expect("the start of the list");
-    let (list, _) = rest.split_once(end).expect("the end of the list");
+    let list = read_between(path, start, end);
     let words = list.split(|it: char| !it.is_alphanumeric() && it != '_');
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }

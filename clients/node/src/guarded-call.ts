@@ -7,6 +7,7 @@ import type { Holder } from './holders';
 import { Line, type Turn } from './line';
 import type { Lane, Master } from './master';
 import { isRead } from './reads';
+import { provesNotRun } from './refusals';
 import { MAX_ERROR_PAUSE_MS } from './request';
 import type { Router } from './router';
 import { now, Silence } from './time';
@@ -84,8 +85,9 @@ export class GuardedCall implements Turn {
   mayHaveRun(error: unknown): boolean {
     if (!this.isDelivered || error instanceof LostError) return false;
     if (!isRefusal(error)) return !this.router.driver.isInMemory; // A fault of the test is no unconfirmed commit.
-    if (this.isCommit && hasCode(error, 'CLUSTERDOWN')) return true;
-    return ['UNBLOCKED', 'HALTED', 'ERR internal error'].some((code) => hasCode(error, code));
+    if (this.isCommit) return !provesNotRun(error);
+    // A guard also gets the errors of its command, so no list has all its refusals.
+    return hasCode(error, 'UNBLOCKED') || hasCode(error, 'ERR internal error');
   }
 
   private holdName(): string {

@@ -7,6 +7,7 @@ use crate::hold::Hold;
 use crate::master::{Lane, Route};
 use crate::mutex::lock;
 use crate::reads::is_read;
+use crate::refusals::proves_not_run;
 use crate::router::RawReply;
 use crate::task::MAX_ERROR_PAUSE;
 use crate::validity::Loss;
@@ -72,7 +73,7 @@ impl<'a> GuardedCall<'a> {
         // This future is large, so it is stored on the heap.
         let result = Box::pin(self.insist()).await;
         let result = result.map_err(|error| match self.lane {
-            Lane::Commits if self.may_have_run(&error) => error.into_unconfirmed(),
+            Lane::Commits if self.is_unconfirmed(&error) => error.into_unconfirmed(),
             _ => error,
         });
         match result.as_ref().map_err(Error::kind) {
@@ -100,9 +101,8 @@ impl<'a> GuardedCall<'a> {
         }
     }
 
-    fn may_have_run(&self, error: &Error) -> bool {
-        let is_unclear = error.code().is_none_or(|code| INTERRUPTED.contains(&code));
-        self.is_delivered() && (is_unclear || error.is_internal())
+    fn is_unconfirmed(&self, error: &Error) -> bool {
+        self.is_delivered() && error.kind() != ErrorKind::Halted && !proves_not_run(error)
     }
 
     async fn insist(&mut self) -> Result<RawReply, Error> {

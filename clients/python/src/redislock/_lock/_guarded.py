@@ -23,6 +23,7 @@ from .._options import Word
 from .._system._clock import LONG_AGO, now
 from ._lease import GONE, MAX_ERROR_PAUSE
 from ._reads import is_read
+from ._refusals import proves_not_run
 from ._request import Request
 from ._steps import Steps, check, send, wait_lost
 
@@ -110,9 +111,7 @@ def _result(request: Request, call: Call) -> Any:
 
 
 def _may_have_run(call: Call, error: Exception) -> bool:
-    if not call.is_delivered or is_of_arguments(error) or is_demoted(error):
-        return False
-    return not code(error) or code(error) in _INTERRUPTED or str(error).startswith("internal error")
+    return call.is_delivered and not is_of_arguments(error) and not proves_not_run(error)
 
 
 def _repeat_rule(call: _Try, error: Exception, breaks: int) -> Literal["repeat", "repeat on another master", "fail"]:
@@ -163,8 +162,7 @@ def _send(request: Request, call: _Try) -> Steps[Call]:
         request.owner.commits[call] = request
         check(request)  # This comes second, so that a release in another thread either waits or is seen.
         outcome = yield from send(request, call, direct=size < LARGE)
-        error = outcome.error
-        if error and (code(error) == "HALTED" or _may_have_run(outcome, error)):
+        if outcome.error and _may_have_run(outcome, outcome.error):
             request.owner.is_unsettled = True
         return outcome
     except GeneratorExit:  # The caller was cancelled or interrupted.

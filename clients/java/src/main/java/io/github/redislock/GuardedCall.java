@@ -79,7 +79,7 @@ final class GuardedCall {
         if (reply.value() instanceof List<?> replies) return new ArrayList<@Nullable Object>(replies);
         if (reply.is("HALTED")) throw new HaltedException(reply.text(), reply.error());
         String label = hold.lease.request.label() + ": ";
-        if (isUnconfirmed(reply)) {
+        if (mayHaveCommitted(reply)) {
             throw new UnconfirmedException(label + "the commit may have run: " + reply.text(), reply.error());
         }
         String cause = reply.is("ERR unknown command") ? NO_COMMIT : reply.text();
@@ -93,17 +93,15 @@ final class GuardedCall {
         throw new IllegalArgumentException(method + " takes strings, numbers and byte arrays, not " + argument);
     }
 
-    /** The server also sends CLUSTERDOWN to a commit that waits for its replicas. */
-    private static boolean isUnconfirmed(Reply reply) {
-        if (!reply.wasSent()) return false;
-        return reply.mayHaveRun() || reply.is("CLUSTERDOWN") || reply.is("ERR internal error");
+    private static boolean mayHaveCommitted(Reply reply) {
+        return reply.wasSent() && !Refusals.provesNotRun(reply);
     }
 
     /** Decides what follows a try. clients/DESIGN.md has this rule as a table. */
     private Verdict repeatRule(Reply reply) {
         if (!reply.failed()) return Verdict.END;
         if (!reply.wasSent()) return router.isTemporary(reply) ? Verdict.REPEAT : Verdict.END;
-        if (NOT_RUN.stream().anyMatch(reply::is)) return Verdict.REPEAT;
+        if (reply.isRefusal() && NOT_RUN.contains(reply.code())) return Verdict.REPEAT;
         if (isCommit) return Verdict.END;
         if (reply.is("CLUSTERDOWN")) return Verdict.REPEAT;
         if (!Reads.has(words.get(0).toString())) return Verdict.END;
@@ -153,7 +151,7 @@ final class GuardedCall {
         router.call(request.slot, lane, sender, reply -> {
             if (reply.wasSent() && !reply.isFromServer()) breaks++;
             if (!reply.failed()) request.owner.isUnsettled = false;
-            else if (isCommit && (reply.is("HALTED") || isUnconfirmed(reply))) request.owner.isUnsettled = true;
+            else if (isCommit && mayHaveCommitted(reply)) request.owner.isUnsettled = true;
             setDelivered(false);
             if (isCommit) lease.release.onCommitEnd();
             then.accept(new Tried(reply, repeatRule(reply), master));

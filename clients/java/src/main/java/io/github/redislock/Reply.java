@@ -163,7 +163,8 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return new LockException(text, error);
     }
 
-    private String code() {
+    /** Returns the first word of the error. */
+    String code() {
         return text().split(" ", 2)[0];
     }
 }

@@ -27,6 +27,7 @@ import org.jspecify.annotations.NullMarked;
 //   AsyncWork            runs asynchronous work under a lock
 //   GuardedCall          sends a guard or a commit, and repeats it
 //   Reads                the commands that only read
+//   Refusals             the errors which prove that a commit has not run
 //   ThreadHolds          the holds behind the FencedLocks of one thread
 //   Loss                 tells a holder that its lock is lost
 //   ExitHook             shortens the leases at the end of the process
