@@ -36,6 +36,7 @@ A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options c
                                 `acquire`, and reads on at once
     send commit WORD...       the same with a commit                                `sent OUTCOME`
       then WORD...
+    send commit2 WORD...      the same, but two replicas must confirm the commit    `sent OUTCOME`
     crowd NAME=VALUE...       runs a crowd, before `go` or beside the work          `crowd ok=N taken=N lost=N
                                                                                       cancelled=N error=N`
     call id=N work=MS LOCK    starts one caller, and reads on at once               the lines of a call

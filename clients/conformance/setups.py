@@ -49,8 +49,9 @@ class Single:
 
     def start(self, *settings: str, sentinel: bool = False) -> Server:
         module = [f'loadmodule "{self.module}"'] if self.module and not sentinel else []
+        debug = [] if sentinel else ["enable-debug-command local"]
         folder = self.folder / str(len(self.started))
-        server = Server(folder, *module, *settings, module=False, sentinel=sentinel, program=self.program)
+        server = Server(folder, *module, *debug, *settings, module=False, sentinel=sentinel, program=self.program)
         self.started.append(server)
         self.cleanup.enter_context(RESERVED.pop(server.port))
         self.cleanup.callback(server.kill)
@@ -229,22 +230,28 @@ class Sentinel(Single):
         old.call("CLIENT", "UNPAUSE")
         self.wait_until_ready()
 
-    def begin_promotion(self) -> None:
-        """Promotes the first replica. The failover does not end, because the second one does not follow."""
-        new, stubborn = self.replicas
-        stubborn.call("CONFIG", "SET", "replica-priority", 0)
-        stubborn.call("ACL", "SETUSER", "default", "-slaveof", "-replicaof")
-        self.sentinel.call("SENTINEL", "DEBUG", "slave-reconf-timeout", 600_000, "info-period", 100)
+    def exclude(self, replica: Server) -> None:
+        """Keeps the sentinel from promoting this replica."""
+        replica.call("CONFIG", "SET", "replica-priority", 0)
+        self.sentinel.call("SENTINEL", "DEBUG", "info-period", 100)
 
         def is_excluded() -> bool:
             replicas = self.sentinel.call("SENTINEL", "REPLICAS", "main")
-            return any(int(replica["slave-priority"]) == 0 for replica in replicas)
+            return any(int(known["slave-priority"]) == 0 for known in replicas)
+
+        eventually("the sentinel knows the priority", is_excluded)
+
+    def begin_promotion(self) -> None:
+        """Promotes the first replica. The failover does not end, because the second one does not follow."""
+        new, stubborn = self.replicas
+        self.exclude(stubborn)
+        stubborn.call("ACL", "SETUSER", "default", "-slaveof", "-replicaof")
+        self.sentinel.call("SENTINEL", "DEBUG", "slave-reconf-timeout", 600_000)
 
         def is_named() -> bool:
             succeeds(self.sentinel, "SENTINEL", "FAILOVER", "main")
             return int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1]) == new.port
 
-        eventually("the sentinel knows the priority", is_excluded)
         eventually("the sentinel names the new master", is_named)
         self.server, self.masters = new, [new]
 

@@ -6,7 +6,6 @@ import time
 import pytest
 from crowd import Crowd
 from processes import within
-from proxy import Refusals
 from scene import LONG, Scene, acquire, expect_crowd, release, send, start_crowd
 from servers import PATIENCE_S, RELEASED, eventually
 from setups import Sentinel
@@ -42,25 +41,6 @@ def test_outcomes_of_a_commit(scene: Scene) -> None:
     send(worker, "commit INCR {k}count", "lost")
     assert scene.server.call("GET", "{k}count") == "2"
     assert not scene.setup.denials()
-
-
-@pytest.mark.setups("cluster", "single", "sentinel")  # The client of a cluster has the most repeats of its own.
-def test_commit_once(scene: Scene) -> None:
-    proxy = scene.setup.reroute()
-    proxy.rewrite = refusals = Refusals(b"LOCK.COMMIT")
-    worker = scene.worker()
-    acquire(worker)
-    proxy.lose_replies(COMMIT, 1)
-    send(worker, "commit INCR {k}count", "unconfirmed")
-    errors = "UNBLOCKED in vain", "CLUSTERDOWN The cluster is down", "ERR internal error in redislock"
-    for error in errors:
-        refusals.begin(error, 1)
-        send(worker, "commit INCR {k}count", "unconfirmed")
-    refusals.begin("NOREPLICAS LOCK.COMMIT has run nothing", 1)
-    send(worker, "commit INCR {k}count", "error")
-    release(worker)
-    assert refusals.seen == 1 + len(errors) + 1
-    assert scene.server.call("GET", "{k}count") == "1"
 
 
 @pytest.mark.setups("single", "sentinel")

@@ -1,4 +1,4 @@
-"""When a guard or a commit is sent again. clients/DESIGN.md has the table."""
+"""When a guard or a commit is sent again. clients/DESIGN.md has the table, and test_outcomes.py its writes."""
 
 import time
 
@@ -6,6 +6,7 @@ import pytest
 from crowd import Crowd
 from processes import Process
 from proxy import Refusals
+from replies import SENTENCES
 from scene import LONG, Scene, acquire, send
 from servers import eventually
 from setups import HOST, SLOT
@@ -27,15 +28,13 @@ def holder_behind(scene: Scene, refusals: Refusals) -> Process:
 
 
 @pytest.mark.setups("single", "sentinel", "cluster")
-def test_command_that_has_not_run_is_repeated(scene: Scene) -> None:
-    refusals = Refusals(b"LOCK.GUARD", b"LOCK.COMMIT")
+def test_refused_read_is_repeated(scene: Scene) -> None:
+    refusals = Refusals(b"LOCK.GUARD")
     worker = holder_behind(scene, refusals)
     for word in NOT_RUN:
-        for verb in "guard", "commit":
-            refusals.begin(f"{word} for a moment", 1)
-            send(worker, f"{verb} INCR {{k}}count", "ok")
-    assert refusals.seen == 4 * len(NOT_RUN)
-    assert int(scene.server.call("GET", "{k}count")) == 2 * len(NOT_RUN)
+        refusals.begin(SENTENCES[word], 1)
+        send(worker, "guard GET {k}count", "ok")
+    assert refusals.seen == 2 * len(NOT_RUN)
 
 
 @pytest.mark.setups("single", "sentinel", "cluster")
@@ -48,10 +47,10 @@ def test_only_a_read_is_repeated_if_it_may_have_run(scene: Scene) -> None:
         before = refusals.seen
         proxy.lose_replies(GUARD, 1)
         send(worker, f"guard {command} {{k}}count", outcome)
-        refusals.begin("UNBLOCKED the server has become a replica", 1)
+        refusals.begin(SENTENCES["UNBLOCKED"], 1)
         send(worker, f"guard {command} {{k}}count", outcome)
         assert refusals.seen - before == 2 * tries, command
-    refusals.begin("CLUSTERDOWN The cluster is down", 1)
+    refusals.begin(SENTENCES["CLUSTERDOWN"], 1)
     send(worker, "guard GET {k}count", "ok")
     assert scene.server.call("GET", "{k}count") == "1"
     before = refusals.seen
@@ -78,7 +77,7 @@ def test_slow_read_is_not_repeated(scene: Scene) -> None:
 def test_repeats_end_with_the_hold(scene: Scene, ending: str) -> None:
     refusals = Refusals(b"LOCK.COMMIT")
     worker = holder_behind(scene, refusals)
-    refusals.begin("TRYAGAIN for ever", FOR_EVER)
+    refusals.begin(SENTENCES["TRYAGAIN"], FOR_EVER)
     start = time.monotonic()
     worker.send("send commit INCR {k}count")
     eventually("the commit is repeated", lambda: refusals.seen > 1)
@@ -107,7 +106,7 @@ def test_repeats_end_in_time_and_without_a_flood(scene: Scene, outage: str) -> N
         crowd.pause(1)  # A connection that is still opening would escape.
         proxy.close_all()
     else:
-        refusals.begin(f"{outage} for ever", FOR_EVER)
+        refusals.begin(SENTENCES[outage], FOR_EVER)
     start, accepted = time.time(), proxy.accepted
     crowd.expect("done", *calls)
     ends = [call.times["done"] - start for call in calls]

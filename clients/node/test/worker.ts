@@ -63,7 +63,8 @@ function blockLoop(ms?: string): void {
 /** Calls `guard` or `commit`, as the first word says. */
 function send(locks: Locks, key: string, token: number, [verb, ...words]: string[]): Promise<unknown> {
   if (verb === 'guard') return locks.guard(key, token, ...(words as Write));
-  return locks.commit(key, token, words.join(' ').split(' then ').map((command) => command.split(' ') as Write));
+  const commands = words.join(' ').split(' then ').map((command) => command.split(' ') as Write);
+  return locks.commit(key, token, commands, verb === 'commit2' ? { replicas: 2 } : undefined);
 }
 
 async function runJob(locks: Locks, token: number, fields: Fields, say: (text: string) => void): Promise<void> {

@@ -9,8 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 import redis.asyncio
+import valkey.asyncio
 from conftest import LONG, Run
 from proxy import Refusals
+from replies import SENTENCES
 from servers import Server, eventually
 from setups import HOST, Sentinel, Single
 
@@ -165,6 +167,36 @@ def test_a_read_is_repeated_in_an_except_block(setup: Single) -> None:
             assert hold.guard("GET", "a") is None
 
 
+@pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
+@pytest.mark.parametrize("library", [redis, valkey])
+async def test_only_the_reply_to_a_commit_shows_that_it_was_refused(setup: Single, library: Any) -> None:
+    """The libraries hide the reply in `__context__`, where Python also puts the error that the caller is handling."""
+    assert isinstance(setup, Sentinel)
+    setup.reroute().rewrite = refusals = Refusals(b"LOCK.COMMIT")
+    sentinels = [(HOST, setup.sentinel.port)]
+    locks = Locks(library.Sentinel(sentinels).master_for("main"), ttl=LONG)
+    async_locks = AsyncLocks(library.asyncio.Sentinel(sentinels).master_for("main"), ttl=LONG)
+    hold = locks.acquire("k")
+    async_hold = await async_locks.acquire("other")
+
+    async def commit_in_this_thread(command: tuple[str, ...]) -> object:
+        return hold.commit(command)
+
+    for commit in commit_in_this_thread, async_hold.commit:
+        for value in "small", "large" * 10_000:  # A large command takes another way.
+            for handled in library.ReadOnlyError, KeyError:
+                try:
+                    raise handled
+                except handled:
+                    refusals.begin(SENTENCES["UNBLOCKED"], 1)
+                    with pytest.raises(Unconfirmed):
+                        await commit(("SET", "a", value))
+                    refusals.begin(SENTENCES["READONLY"], 1)
+                    assert await commit(("SET", "a", value)) == [b"OK"]
+    locks.close()
+    await async_locks.close()
+
+
 def test_a_signal_handler_ends_a_read(run: Run) -> None:
     """The library turns the handler's OSError into a ConnectionError."""
     program = run("""
@@ -186,7 +218,7 @@ def test_a_signal_handler_ends_a_read(run: Run) -> None:
 async def test_a_cancellation_ends_the_repeats(setup: Single) -> None:
     proxy = setup.proxy()
     proxy.rewrite = refusals = Refusals(b"LOCK.GUARD")
-    refusals.begin("TRYAGAIN for ever", 1000)
+    refusals.begin(SENTENCES["TRYAGAIN"], 1000)
     locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
     async with locks.lock("k") as hold:
         with pytest.raises(asyncio.TimeoutError):

@@ -7,7 +7,7 @@ import sys
 import time
 import weakref
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 
 import pytest
@@ -209,3 +209,13 @@ def test_lost_replies(setup: Single, server: Server) -> None:
     assert server.call("GET", "count") == "1"
     eventually("both locks are free", lambda: server.call("DBSIZE") == 1)
     assert Locks(redis.Redis(socket_timeout=1))._connector.timeout == 1
+
+
+def test_a_key_that_an_error_quotes_turns_no_notifications_off(server: Server) -> None:
+    key = "the channel of NOTIFY"
+    with closing(Locks(redis.Redis(HOST, server.port), ttl=LONG)) as locks, locks.lock("outer"):
+        server.call("LOCK.ACQUIRE", key, "other", 60_000)
+        server.call("LOCK.ACQUIRE", "outer", "other", 60_000, "QUEUE", 60_000)
+        with pytest.raises(redislock.Deadlock, match=key), locks.lock(key):
+            pass
+    assert server.client.info("errorstats")["errorstat_DEADLOCK"]["count"] == 1, "the request was repeated"

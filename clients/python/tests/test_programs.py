@@ -19,6 +19,7 @@ from unittest.mock import Mock
 import pytest
 import redis
 from proxy import Refusals
+from replies import SENTENCES
 from servers import ROOT, Server, eventually
 from setups import HOST, Sentinel, Single
 
@@ -86,8 +87,8 @@ def test_recipe_hands_out_each_coupon_once(setup: Single) -> None:
     with closing(redislock.Locks(client)) as locks, ThreadPoolExecutor(4) as threads:
         proxy.lose_replies(rb"LOCK\.COMMIT", 1)
         assert names["claim"](locks, "lost reply")
-        for error in "NOREPLICAS too few", "UNBLOCKED in vain":
-            refusals.begin(error, 1)
+        for error in "NOREPLICAS", "UNBLOCKED":
+            refusals.begin(SENTENCES[error], 1)
             assert names["claim"](locks, error)
         assert refusals.seen == 1 + 2 + 2
         claims = {f"user{number}": threads.submit(names["claim"], locks, f"user{number}") for number in range(40)}

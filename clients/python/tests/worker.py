@@ -174,7 +174,9 @@ def tell(given: dict[str, str], *words: object) -> None:
 
 def send(hold: Any, line: list[str]) -> Any:
     """Calls `guard` or `commit`, as the first word says."""
-    return hold.guard(*line[1:]) if line[0] == "guard" else hold.commit(*chain(line))
+    if line[0] == "guard":
+        return hold.guard(*line[1:])
+    return hold.commit(*chain(line), replicas=2 if line[0] == "commit2" else None)
 
 
 def job(hold: Any, given: dict[str, str], sleep: Any) -> Generator[Any, Any, None]:

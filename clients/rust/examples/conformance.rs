@@ -109,9 +109,10 @@ async fn nest(outer: &Hold, chain: &[&str]) -> Result<(), Error> {
 async fn send(hold: &Hold, line: &str) -> Result<(), Error> {
     let (verb, rest) = line.split_once(' ').unwrap_or_default();
     let command = |words: &str| Cmd::new().arg(Vec::from_iter(words.split(' '))).take();
+    let replicas = (verb == "commit2").then_some(2);
     match verb {
         "guard" => hold.guard(&command(rest)).await,
-        _ => hold.commit(&Vec::from_iter(rest.split(" then ").map(command)), None).await,
+        _ => hold.commit(&Vec::from_iter(rest.split(" then ").map(command)), replicas).await,
     }
 }
 
