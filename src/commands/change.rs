@@ -19,7 +19,7 @@ pub const COMMAND: Command = Command {
         c"Changes the mode of a hold, to exclusive without an option. Returns a new token, or \
                nil if the lock has too many holders.",
     since: c"0.2.0",
-    complexity: c"O(log N) where N is the number of locks and waiters",
+    complexity: c"O(H + log N) where H is the number of holders, and N that of locks and waiters",
     args: &[KEY, OWNER, Arg::new(c"token", ArgKind::Integer), MODE],
 };
 

@@ -23,7 +23,7 @@ pub const COMMAND: Command = Command {
         c"Extends a lease. Returns 1, or 0 if the owner does not hold the lock. RAISE also raises \
                the token, and returns the new one or nil.",
     since: c"0.1.0",
-    complexity: c"O(log N) where N is the number of locks",
+    complexity: c"O(H + log N) where H is the number of holders, and N that of locks",
     args: &[
         KEY,
         OWNER,
@@ -45,7 +45,8 @@ pub const COMMAND_FOR_SEVERAL: Command = Command {
     keys: Keys::Counted(KeyUse::Changes),
     summary:
         c"Extends the leases of all keys. Returns 1, or 0 if the owner does not hold them all.",
-    complexity: c"O(K * log N) where K is the number of keys, and N that of locks",
+    complexity:
+        c"O(K * (H + log N)) where K is the number of keys, H that of holders, and N that of locks",
     args: &[NUMKEYS, KEYS, OWNER, TTL, TOKEN, EXACT, NOTIFY],
     ..COMMAND
 };

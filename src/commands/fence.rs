@@ -18,7 +18,7 @@ pub const COMMAND: Command = Command {
     summary:
         c"Returns 1 if a token is live, else 0. Without a token it returns the lowest live one.",
     since: c"0.1.0",
-    complexity: c"O(1)",
+    complexity: c"O(H) where H is the number of holders",
     args: &[KEY, Arg::new(c"token", ArgKind::Integer).optional()],
 };
 
