@@ -2,6 +2,7 @@
 
 mod access;
 mod config_file;
+mod default_user;
 mod facts;
 mod failover;
 mod finding;
@@ -47,10 +48,12 @@ const CHECKS: &[(&str, Check)] = &[
     ("appendonly", |facts, _| settings::appendonly(facts)),
     ("appendfsync", |facts, _| settings::appendfsync(facts)),
     ("aof-preamble", |facts, _| settings::preamble(facts)),
+    ("aof-user", |facts, _| default_user::check(facts)),
     ("snapshots", |facts, _| settings::snapshots(facts)),
     ("eviction", |facts, _| settings::eviction(facts)),
     ("memory", |facts, _| settings::memory(facts)),
     ("replication", group::replication),
+    ("priority", group::priority),
     ("swapdb", |facts, _| settings::swapdb(facts)),
     ("failover", failover::failover),
     ("full-sync", |facts, _| failover::full_sync(facts)),

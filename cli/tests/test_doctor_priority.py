@@ -1,0 +1,59 @@
+"""Sentinel prefers `replica-priority` to the more advanced replica."""
+
+import pytest
+from doctor_report import CONFIRMED, GOOD, faults, report, use_three
+from sales import LEASE_MS, sales, sell
+from servers import eventually, free_port
+from setups import succeeds, wait_for_link
+from site_under_test import Site
+
+WARNING = "WARN priority"
+
+
+@pytest.mark.parametrize("is_cured", [True, False])
+def test_a_crash_loses_a_commit_unless_the_priorities_are_equal(site: Site, is_cured: bool) -> None:
+    master = site.use(*CONFIRMED)
+    link = site.add_proxy()
+    behind = site.add_replica(*CONFIRMED, f"replicaof 127.0.0.1 {link.port}", "replica-priority 10")
+    ahead = site.add_replica(*CONFIRMED)
+    eventually("a grant", lambda: succeeds(master, "LOCK.ACQUIRE", "sale", "alice", LEASE_MS))
+    sell(master)
+    eventually("both replicas have the commit", lambda: sales(behind) == sales(ahead) == (1, 1))
+    place, command = faults(site)[WARNING]["fix"].split(": ")
+    assert place == "on each server of the group"
+    if is_cured:
+        for server in master, behind, ahead:
+            server.call(*command.split())
+        assert WARNING not in faults(site)
+        assert "replica-priority 100" in faults(site)["WARN saved"]["fix"]
+
+    link.silent_after = b""
+    link.cut(b"")
+    sell(master)
+    site.use_sentinel(replicas=2)
+    master.kill()
+    [new] = eventually("a promotion", lambda: [it for it in (behind, ahead) if it.call("ROLE")[0] == "master"])
+    assert sales(new) == ((2, 2) if is_cured else (1, 1))
+
+
+@pytest.mark.parametrize(("position", "priority"), [(0, 10), (2, 0)])
+def test_each_priority_counts_from_the_first_commit(site: Site, position: int, priority: int) -> None:
+    use_three(site, *GOOD)[position].call("CONFIG", "SET", "replica-priority", priority)
+    report(site)
+    assert WARNING not in faults(site), "the probes of doctor are no commits"
+    sell(site.server)
+    assert WARNING in faults(site)
+    site.shell("redis-lock doctor")
+
+
+def test_a_cluster_ignores_priorities(site: Site) -> None:
+    bus = free_port()
+    master = site.use("cluster-enabled yes", f"cluster-port {bus}")
+    master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    replica = site.add("cluster-enabled yes", f"cluster-port {free_port()}", "replica-priority 10")
+    replica.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus)
+    eventually("they have met", lambda: succeeds(replica, "CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID")))
+    wait_for_link(replica)
+    eventually("a grant", lambda: succeeds(master, "LOCK.ACQUIRE", "k", "alice", LEASE_MS))
+    master.call("LOCK.COMMIT", "k", master.call("LOCK.FENCE", "k"), 2, "INCR", "{k}n")
+    assert WARNING not in faults(site)
