@@ -33,7 +33,7 @@ pub const COMMAND: Command = Command {
     summary: c"Runs commands in one step if a token is live. Returns their replies. With \
                confirmed grants, waits until a replica has the writes.",
     since: c"0.7.0",
-    complexity: c"That of the commands",
+    complexity: c"That of the commands, plus O(H) where H is the number of holders",
     args: &[
         KEY,
         Arg::new(c"token", ArgKind::Integer),

@@ -25,7 +25,7 @@ pub const COMMAND: Command = Command {
     tips: c"nondeterministic_output",
     summary: c"Runs a command if a token is live. Returns its reply, else the error STALE.",
     since: c"0.1.0",
-    complexity: c"That of the command",
+    complexity: c"That of the command, plus O(H) where H is the number of holders",
     args: &[
         KEY,
         Arg::new(c"token", ArgKind::Integer),

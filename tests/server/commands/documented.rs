@@ -166,7 +166,7 @@ fn command_docs_and_help_agree() {
         for field in ["summary", "since", "complexity"].map(field) {
             assert!(!text(field.expect("a text")).is_empty(), "{name}");
         }
-        if usage.takes("key") && !usage.takes("command") {
+        if usage.takes("key") {
             let complexity = text(field("complexity").expect("a text"));
             assert!(complexity.contains("of holders"), "{name} searches the holders of its lock");
         }
