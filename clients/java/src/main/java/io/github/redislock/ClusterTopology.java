@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.SafeWait;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.cluster.models.partitions.ClusterPartitionParser;
@@ -138,6 +139,7 @@ final class ClusterTopology implements Topology {
     }
 
     /** The client's methods block, so they run outside the loop. */
+    @SafeWait("Loop.outside is no ForkJoinPool.")
     private void loadWith(RedisClusterClient client) {
         boolean isFirst = map == null;
         var load = CompletableFuture.supplyAsync(

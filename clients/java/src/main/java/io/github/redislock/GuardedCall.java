@@ -1,5 +1,6 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.Blocking;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -117,7 +118,7 @@ final class GuardedCall {
             long token = hold.token(); // A downgrade can replace the token between two tries.
             var outcome = new CompletableFuture<Tried>();
             router.loop.run(() -> send(token, outcome::complete));
-            Tried tried = outcome.join();
+            Tried tried = Blocking.join(outcome);
             Reply reply = tried.reply;
             if (reply.is("STALE")) {
                 if (lease.downgrade.hasReplaced(token)) continue;
@@ -175,7 +176,7 @@ final class GuardedCall {
     private boolean awaitOtherMaster(Tried silent) {
         CompletableFuture<@Nullable Master> working = lease.findMaster();
         if (!await(working::isDone, silent.reply)) return false;
-        Master found = working.join();
+        Master found = Blocking.join(working);
         return found != null && !found.equals(silent.master);
     }
 

@@ -1,0 +1,126 @@
+package io.github.redislock.internal;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.ForkJoinTask;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Waits for futures, and runs no other task meanwhile.
+ *
+ * <p>In a ForkJoinPool, a future's own `get` and `join` run queued tasks in the waiting thread. So do the blocking
+ * methods of Lettuce and Redisson. Such a task could enter the caller's lock, or wait for it for ever.
+ */
+public final class Blocking {
+    /** Is 292 years. */
+    public static final long NO_LIMIT_NS = Long.MAX_VALUE;
+
+    private Blocking() {}
+
+    /** Takes the place of `CompletableFuture.get`. */
+    @SafeWait("The future is done.")
+    public static <T extends @Nullable Object> T get(CompletableFuture<T> future)
+            throws InterruptedException, ExecutionException {
+        await(future, NO_LIMIT_NS);
+        return future.get();
+    }
+
+    /** Takes the place of `CompletableFuture.join`. */
+    @SafeWait("The future is done.")
+    public static <T extends @Nullable Object> T join(CompletableFuture<T> future) {
+        awaitUninterruptibly(future, NO_LIMIT_NS);
+        return future.join();
+    }
+
+    /** Is like `await`, but an interrupt does not end the wait, and stays set. */
+    public static void awaitUninterruptibly(CompletableFuture<?> future, long timeNs) {
+        long startNs = System.nanoTime();
+        long restNs = timeNs;
+        boolean wasInterrupted = false;
+        while (!future.isDone() && restNs > 0) {
+            try {
+                await(future, restNs);
+            } catch (InterruptedException e) {
+                wasInterrupted = true;
+            }
+            restNs = timeNs - (System.nanoTime() - startNs);
+        }
+        if (wasInterrupted) Thread.currentThread().interrupt();
+    }
+
+    /** Waits until the future is done, but for at most this time. */
+    public static void await(CompletableFuture<?> future, long timeNs) throws InterruptedException {
+        if (future.isDone()) return;
+        var latch = new CountDownLatch(1);
+        // A callback on the future itself would stay after a timeout, so a caller that polls would fill the memory.
+        var left = new CompletableFuture<Boolean>();
+        CompletableFuture.anyOf(future, left).whenComplete((value, error) -> latch.countDown());
+        try {
+            block(new LatchBlocker(latch, timeNs));
+        } finally {
+            left.complete(true);
+        }
+    }
+
+    /** Makes a blocking call that has no asynchronous form. In a ForkJoinPool, that takes a new thread. */
+    public static <T> T callOutsidePool(Supplier<T> call) {
+        if (!ForkJoinTask.inForkJoinPool()) return call.get();
+        var result = new CompletableFuture<T>();
+        var thread = new Thread(() -> result.completeAsync(call, Runnable::run), "redis-lock-call");
+        thread.start();
+        try {
+            await(result, NO_LIMIT_NS);
+        } catch (InterruptedException e) {
+            thread.interrupt(); // The call decides what an interrupt means.
+            Thread.currentThread().interrupt();
+        }
+        try {
+            return join(result);
+        } catch (CompletionException e) {
+            if (e.getCause() instanceof RuntimeException error) throw error;
+            if (e.getCause() instanceof Error error) throw error;
+            throw e;
+        }
+    }
+
+    /** Is like `callOutsidePool`, for a call without a result. */
+    public static void runOutsidePool(Runnable call) {
+        callOutsidePool(() -> {
+            call.run();
+            return true;
+        });
+    }
+
+    private static void block(LatchBlocker blocker) throws InterruptedException {
+        ForkJoinPool pool = ForkJoinTask.getPool();
+        // A pool that stops can refuse each wait at once. A wait that outlasts interrupts would then spin.
+        if (pool == null || pool.isTerminating()) {
+            blocker.block();
+            return;
+        }
+        try {
+            ForkJoinPool.managedBlock(blocker); // The pool adds a thread, which the holder may need.
+        } catch (RejectedExecutionException e) {
+            blocker.block(); // The pool cannot grow, but the command is already on its way.
+        }
+    }
+
+    private record LatchBlocker(CountDownLatch latch, long timeNs) implements ForkJoinPool.ManagedBlocker {
+        @Override
+        public boolean block() throws InterruptedException {
+            latch.await(timeNs, TimeUnit.NANOSECONDS);
+            return true;
+        }
+
+        @Override
+        public boolean isReleasable() {
+            return latch.getCount() == 0;
+        }
+    }
+}
