@@ -7,7 +7,6 @@ import io.github.redislock.FencedLock;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
-import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 
 /**
@@ -18,7 +17,7 @@ import org.redisson.api.RLock;
  * @param ours the same lock behind Redisson's interface
  * @param theirs Redisson's lock
  */
-record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxies.Handler {
+record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements Proxies.Handler {
     /**
      * The minimum lease for the next try if our lease has ended before Redisson's lock was granted. The caller's lease
      * can be shorter than the round trips.
@@ -50,7 +49,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
                 yield holdCount() > 0;
             }
             case "getHoldCount" -> holdCount();
-            case "getToken" -> Proxies.forward(theirs, method, arguments);
+            case "getToken" -> theirs.getToken();
             case "isLocked" -> ours.isLocked() || theirs.isLocked();
             case "forceUnlock" -> {
                 boolean hadTheirs = theirs.forceUnlock();
@@ -77,15 +76,15 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
                     // Our lease has run during the wait for Redisson's lock, so it starts anew.
                     hasBoth = lock.hold().extend(Duration.ofMillis(entry.leaseMs));
                     if (hasBoth) return grant;
-                    leave(theirs);
+                    leave(theirs::unlock);
                     if (ourLeaseMs > 0) ourLeaseMs = Math.max(ourLeaseMs, SLOW_LEASE_MS);
                 }
             } finally {
-                if (!hasBoth) leave(ours);
+                if (!hasBoth) leave(ours::unlock);
             }
             if (!entry.mayWait()) return entry.refusal();
             // Leave the outer entries too. They have lost Redisson's lock, and would keep our lock through all turns.
-            while (ours.getHoldCount() > 0) leave(ours);
+            while (ours.getHoldCount() > 0) leave(ours::unlock);
         }
     }
 
@@ -108,14 +107,14 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
         int theirCount = theirs.getHoldCount();
         int ourCount = ours.getHoldCount();
         if (theirCount > 0 && ourCount > 0) return Math.min(theirCount, ourCount);
-        for (int left = 0; left < theirCount; left++) leave(theirs);
-        for (int left = 0; left < ourCount; left++) leave(ours);
+        for (int left = 0; left < theirCount; left++) leave(theirs::unlock);
+        for (int left = 0; left < ourCount; left++) leave(ours::unlock);
         return 0;
     }
 
-    private static void leave(RLock lock) {
+    private static void leave(Runnable unlock) {
         try {
-            lock.unlock();
+            unlock.run();
         } catch (IllegalMonitorStateException e) {
             // The lock is lost, so nothing is left to free.
         }
@@ -172,16 +171,16 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
 
         /** Returns the token or true, or null if the turn has ended without the lock. */
         @Nullable
-        Object takeTheirs(RLock theirs, long turnMs) throws InterruptedException {
+        Object takeTheirs(TheirLock theirs, long turnMs) throws InterruptedException {
             long wait = Math.min(turnMs, restMs());
             long lease = leaseMs > 0 ? leaseMs : -1; // Redisson's word for no fixed lease
             // An interrupt can come during the wait for our lock. Redisson would then throw, and perhaps keep its lock.
             boolean defersInterrupt = !isInterruptible() && Thread.interrupted();
             try {
                 if (method.getName().endsWith("Token")) {
-                    return ((RFencedLock) theirs).tryLockAndGetToken(wait, lease, MILLISECONDS);
+                    return theirs.tryLockAndGetToken(wait, lease);
                 }
-                return theirs.tryLock(wait, lease, MILLISECONDS) ? true : null;
+                return theirs.tryLock(wait, lease, isInterruptible()) ? true : null;
             } catch (InterruptedException e) {
                 if (isInterruptible()) throw e;
                 defersInterrupt = true;

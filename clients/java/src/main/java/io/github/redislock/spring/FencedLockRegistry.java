@@ -23,6 +23,9 @@ import org.springframework.integration.support.locks.RenewableLockRegistry;
  * <p>{@code unlock} throws {@link IllegalStateException} in a thread that does not have the lock, and {@link
  * ConcurrentModificationException} after a loss. The methods that lock throw {@link CannotAcquireLockException} if the
  * server fails, or if the thread has lost the lock and has not unlocked it yet.
+ *
+ * <p>If a task of {@code CompletableFuture} locks, pass it an executor that is no {@code ForkJoinPool}. Otherwise,
+ * another task can enter the lock in the holder's thread: see {@link Locks}.
  */
 public final class FencedLockRegistry extends Registry
         implements ExpirableLockRegistry<DistributedLock>, RenewableLockRegistry<DistributedLock> {
