@@ -145,7 +145,8 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.5.5</version>
         <configuration>
-          <argLine>-XX:TieredStopAtLevel=1</argLine>
+          <!-- With two cores, the futures of JDK 17 would avoid the common pool. -->
+          <argLine>-XX:TieredStopAtLevel=1 -Djava.util.concurrent.ForkJoinPool.common.parallelism=3</argLine>
           <forkedProcessTimeoutInSeconds>600</forkedProcessTimeoutInSeconds>
         </configuration>
       </plugin>
@@ -192,7 +193,7 @@
         <spring-boot.version>3.3.0</spring-boot.version>
         <spring-data.version>3.3.0</spring-data.version>
         <spring-integration.version>6.3.0</spring-integration.version>
-        <test>RedissonLocksTest,RolloutTest,StarterTest,FencedLockProviderTest#theOld*,FencedLockRegistry6Test,SpringLocksTest</test>
+        <test>RedissonLocksTest,RolloutTest,RolloutInPoolTest,StarterTest,FencedLockProviderTest#theOld*,FencedLockRegistry6Test,SpringLocksTest</test>
       </properties>
       <dependencyManagement>
         <dependencies>
@@ -249,6 +250,48 @@
               </annotationProcessorPaths>
             </configuration>
           </plugin>
+          <!-- Keeps waits that can run other tasks out of the package. The script test-lint is its control. -->
+          <plugin>
+            <groupId>de.thetaphi</groupId>
+            <artifactId>forbiddenapis</artifactId>
+            <version>3.11</version>
+            <configuration>
+              <suppressAnnotations><annotation>io.github.redislock.internal.SafeWait</annotation></suppressAnnotations>
+              <signatures>
+                @defaultMessage In a ForkJoinPool, this can run another task under the caller's lock. Use Blocking.
+                java.util.concurrent.Future#get(**)
+                java.util.concurrent.CompletableFuture#get(**)
+                java.util.concurrent.CompletableFuture#join()
+                java.util.concurrent.ForkJoinTask#join()
+                java.util.concurrent.ForkJoinTask#invoke()
+                java.util.concurrent.ForkJoinTask#invokeAll(**)
+                io.lettuce.core.**.sync.*
+                io.lettuce.core.LettuceFutures
+                io.lettuce.core.RedisFuture#await(**)
+                io.lettuce.core.ConnectionFuture#join()
+                io.lettuce.core.AbstractRedisClient#close()
+                io.lettuce.core.AbstractRedisClient#shutdown(**)
+                io.lettuce.core.RedisClient#connect(**)
+                io.lettuce.core.RedisClient#connectPubSub(**)
+                io.lettuce.core.RedisClient#connectSentinel(**)
+                io.lettuce.core.api.StatefulConnection#close()
+                io.lettuce.core.cluster.RedisClusterClient#connect(**)
+                io.lettuce.core.cluster.RedisClusterClient#getPartitions()
+                io.lettuce.core.cluster.RedisClusterClient#refreshPartitions()
+                org.redisson.api.RBucket#get()
+                org.redisson.api.RBucket#set(**)
+                org.redisson.api.RFencedLock#getToken()
+                org.redisson.api.RFencedLock#tryLockAndGetToken(**)
+                org.redisson.api.RLock#lock(**)
+                org.redisson.api.RLock#tryLock(**)
+                org.redisson.api.RObject#delete()
+                org.redisson.api.RScript#eval(**)
+                org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory#destroy()
+                org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory#getConnection()
+              </signatures>
+            </configuration>
+            <executions><execution><phase>process-classes</phase><goals><goal>check</goal></goals></execution></executions>
+          </plugin>
         </plugins>
       </build>
     </profile>
@@ -267,6 +310,7 @@
             <artifactId>maven-javadoc-plugin</artifactId>
             <version>3.11.2</version>
             <configuration>
+              <excludePackageNames>io.github.redislock.internal</excludePackageNames>
               <doclint>all</doclint>
               <failOnWarnings>true</failOnWarnings>
               <detectJavaApiLink>false</detectJavaApiLink>

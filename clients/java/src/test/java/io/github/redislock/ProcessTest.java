@@ -65,6 +65,15 @@ class ProcessTest extends Scene {
                         .readLine());
     }
 
+    /** A stopped pool of JDK 25 refuses each wait at once. That of JDK 17 does not. */
+    @Test
+    void aWaitStaysIdleWhenItsPoolStops() throws Exception {
+        String home = System.getenv().getOrDefault("JAVA_21_HOME", System.getProperty("java.home"));
+        assertEquals(
+                List.of("idle", "interrupted"),
+                start(home, "stopped-pool").inputReader().lines().toList());
+    }
+
     /** JDK 21 prints each pinned thread. Later ones pin fewer threads, and 17 has no virtual threads. */
     @Test
     void virtualThreadsAreNotPinned() throws Exception {

@@ -2,8 +2,10 @@ package io.github.redislock;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
@@ -20,6 +22,7 @@ final class Programs {
             case "slow-shutdown" -> slowShutdown(locks);
             case "main-ends" -> locks.lock("k", Scene.LONG).lock();
             case "virtual-threads" -> virtualThreads(locks);
+            case "stopped-pool" -> stoppedPool(locks);
             default -> threadsEnd(locks);
         }
     }
@@ -56,6 +59,31 @@ final class Programs {
         }
         for (Future<?> task : tasks) task.get();
         System.out.println("done");
+    }
+
+    /** A thread that spins is never seen asleep many times in a row. */
+    @SuppressWarnings("LockNotBeforeTry") // Nothing under the lock throws.
+    private static void stoppedPool(Locks locks) throws Exception {
+        Hold rival = locks.acquire("k", Scene.LONG);
+        var pool = new ForkJoinPool(2);
+        var waiter = new CompletableFuture<Thread>();
+        var keptInterrupt = new CompletableFuture<Boolean>();
+        pool.execute(() -> {
+            waiter.complete(Thread.currentThread());
+            locks.lock("k").lock();
+            keptInterrupt.complete(Thread.interrupted());
+            locks.lock("k").unlock();
+        });
+        Thread thread = waiter.get();
+        pool.shutdownNow();
+        int timesAsleep = 0;
+        for (int look = 0; look < 1000 && timesAsleep < 20; look++) {
+            Thread.sleep(10);
+            timesAsleep = thread.getState() == Thread.State.RUNNABLE ? 0 : timesAsleep + 1;
+        }
+        rival.close();
+        System.out.println(timesAsleep == 20 ? "idle" : "busy");
+        System.out.println(keptInterrupt.get(60, TimeUnit.SECONDS) ? "interrupted" : "not interrupted");
     }
 
     private static void threadsEnd(Locks locks) throws Exception {
