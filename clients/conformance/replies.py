@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import redis
 from servers import Server, eventually
-from setups import HOST, SLOT, Cluster, Single
+from setups import HOST, SLOT, Cluster, Sentinel, Single
 
 SENTENCES = {
     "CLUSTERDOWN": "CLUSTERDOWN The cluster is down",
@@ -52,7 +52,7 @@ def loading(setup: Single) -> Iterator[None]:
     """The server reads slowly, and answers its clients after each key."""
     server = setup.server
     server.call("CONFIG", "SET", "rdbcompression", "no", "loading-process-events-interval-bytes", 1024)
-    server.client.mset({f"{{k}}filler{number}": "x" * 1024 for number in range(2000)})
+    server.call("DEBUG", "POPULATE", 2000, "{k}filler", 1024)
     with ThreadPoolExecutor(1) as thread, setting(setup, "key-load-delay", 10_000):
         thread.submit(server.call, "DEBUG", "RELOAD")
         eventually("the server loads", lambda: server.client.info("persistence")["loading"])
@@ -76,8 +76,13 @@ def without_master(setup: Single) -> Iterator[None]:
 @contextmanager
 def in_doubt(setup: Single) -> Iterator[None]:
     """A master with confirmed grants must first hear from two other servers."""
+    replicas = setup.replicas if isinstance(setup, Sentinel) else []
+    for replica in replicas:
+        replica.freeze()
     with setting(setup, "redislock.confirm-grants", "yes"):
         yield
+    for replica in replicas:
+        replica.thaw()
 
 
 @contextmanager

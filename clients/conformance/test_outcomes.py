@@ -76,17 +76,23 @@ class Writer:
         assert outcome == "ok" or self.tries == 1, f"the write was sent {self.tries} times: {seen}"
 
 
+def count_failures(server: Server, verb: str) -> int:
+    stats = server.client.info("commandstats").get(f"cmdstat_lock.{verb}")
+    return int(stats["rejected_calls"] + stats["failed_calls"]) if stats else 0
+
+
 def expect_repeat(writer: Writer, verb: str, code: str, state: State | None) -> None:
     scene = writer.scene
-    before = scene.errors(code)
+    errors, failures = scene.errors(code), count_failures(scene.server, verb)
     if state:
         with writer.begin_in(state, verb):
-            eventually(f"the server replies {code}", lambda: scene.errors(code) > before)
+            eventually(f"the {verb} gets {code}", lambda: count_failures(scene.server, verb) > failures)
     else:
         writer.refusals.begin(SENTENCES[code], 1)
         writer.begin(verb)
     writer.expect("ok", runs=1)
     assert writer.tries > 1, code
+    assert scene.errors(code) > errors
 
 
 @pytest.mark.setups("sentinel", "single", "cluster")
