@@ -260,6 +260,8 @@ def test_commit_that_awaits_a_replica_is_not_repeated(scene: Scene) -> None:
     """First the wait times out. Then a demotion ends it, with another sentence."""
     prompt, late = add_replicas(scene)
     writer = Writer(scene)
+    probe = "LOCK.COMMIT", "k", scene.server.call("LOCK.FENCE", "k"), "REPLICAS", 2, 2, "INCR", "{k}probe"
+    eventually("both replicas confirm a commit", lambda: succeeds(scene.server, *probe))
     late.freeze()
     writer.begin("commit2")
     writer.expect("unconfirmed", runs=1)
