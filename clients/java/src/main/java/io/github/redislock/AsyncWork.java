@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
 /** Runs asynchronous work under a lock, and closes the hold whatever the caller does with the result. */
 final class AsyncWork<T extends @Nullable Object> {
     private final Function<? super Hold, ? extends CompletionStage<T>> work;
-    private final CompletableFuture<T> result = new CallerFuture<>();
+    private final CompletableFuture<T> result = new CompletableFuture<>();
 
     AsyncWork(Function<? super Hold, ? extends CompletionStage<T>> work) {
         this.work = work;

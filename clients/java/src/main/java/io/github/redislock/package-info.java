@@ -25,7 +25,6 @@ import org.jspecify.annotations.NullMarked;
 // Between the callers' threads and the loop
 //   Waits                starts the waits, and hands their results to the callers
 //   AsyncWork            runs asynchronous work under a lock
-//   CallerFuture         a future that the package hands out
 //   internal/            waits without running other tasks, also for the adapters
 //   GuardedCall          sends a guard or a commit, and repeats it
 //   Reads                the commands that only read

@@ -3,10 +3,8 @@ package io.github.redislock;
 import static io.github.redislock.CommonPool.expectNoOtherTask;
 import static io.github.redislock.CommonPool.expectNoOtherTaskInRounds;
 import static java.util.concurrent.TimeUnit.HOURS;
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -17,14 +15,12 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import org.jspecify.annotations.NullUnmarked;
@@ -107,31 +103,6 @@ class ForkJoinTest extends Scene {
             both.readLock().unlock();
             both.writeLock().forceUnlock();
         });
-    }
-
-    @Test
-    void noFutureOfThePackageRunsAnotherTask() throws Exception {
-        expectNoOtherTaskInRounds(() -> {
-            Hold hold = locks.acquireAsync("k").join();
-            assertThrows(TimeoutException.class, () -> hold.lost().get(1, MILLISECONDS));
-            hold.closeAsync().get();
-            locks.acquireAsync("k").thenAccept(Hold::close).get(1, HOURS);
-            locks.runAsync("k", CompletableFuture::completedFuture).join();
-        });
-    }
-
-    @Test
-    void aWaitForAFutureEndsAsUsualAndLeavesNoCallback() throws Exception {
-        try (Hold hold = locks.acquire("k", LONG)) {
-            CompletableFuture<?> lost = hold.lost();
-            assertThrows(TimeoutException.class, () -> lost.get(1, MILLISECONDS));
-            Thread.currentThread().interrupt();
-            assertThrows(InterruptedException.class, lost::get);
-            assertEquals(0, lost.getNumberOfDependents());
-            lost.cancel(false);
-            assertThrows(CancellationException.class, lost::join);
-            assertFalse(hold.lost().isDone());
-        }
     }
 
     @Test

@@ -58,7 +58,7 @@ public final class Blocking {
     public static void await(CompletableFuture<?> future, long timeNs) throws InterruptedException {
         if (future.isDone()) return;
         var latch = new CountDownLatch(1);
-        // A callback on the future itself would stay after a timeout, so a caller that polls would fill the memory.
+        // A callback on the future itself would stay after each timeout or interrupt.
         var left = new CompletableFuture<Boolean>();
         CompletableFuture.anyOf(future, left).whenComplete((value, error) -> latch.countDown());
         try {
