@@ -6,10 +6,13 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import io.github.redislock.internal.Blocking;
 import io.github.redislock.internal.SafeWait;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
+import org.redisson.RedissonShutdownException;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RFuture;
 import org.redisson.api.RLock;
+import org.redisson.api.RedissonClient;
 import org.redisson.client.RedisConnectionException;
 import org.redisson.client.RedisException;
 import org.redisson.client.RedisResponseTimeoutException;
@@ -21,26 +24,49 @@ import org.redisson.client.RedisTimeoutException;
  */
 @SafeWait("A thread of a ForkJoinPool calls only the asynchronous methods.")
 final class TheirLock {
+    private static final long SHUTDOWN_POLL_MS = 100;
+
+    private final RedissonClient redisson;
     private final RLock lock;
 
-    TheirLock(RLock lock) {
+    TheirLock(RedissonClient redisson, RLock lock) {
+        this.redisson = redisson;
         this.lock = lock;
     }
 
     /** Outside a pool, an interrupt ends each wait, even if it is not `isInterruptible`. */
     boolean tryLock(long waitMs, long leaseMs, boolean isInterruptible) throws InterruptedException {
         if (!inForkJoinPool()) return lock.tryLock(waitMs, leaseMs, MILLISECONDS);
+        // The asynchronous wait can miss a free lock: its timer is coarse, and a cancelled waiter swallows one message.
+        // So a last try decides.
+        return (waitMs > 0 && await(waitMs, leaseMs, isInterruptible)) || request(0, leaseMs, isInterruptible);
+    }
+
+    private boolean await(long waitMs, long leaseMs, boolean isInterruptible) throws InterruptedException {
         try {
-            RFuture<Boolean> reply = lock.tryLockAsync(waitMs, leaseMs, MILLISECONDS);
-            // If an interrupt ended a reentry of `lock`, the caller would take its outer entries for lost.
-            return isInterruptible ? Replies.getInterruptibly(reply) : Replies.join(reply);
+            return request(waitMs, leaseMs, isInterruptible);
         } catch (RedisResponseTimeoutException e) {
             throw e; // The request may have run, so another one could enter the lock twice.
         } catch (RedisTimeoutException | RedisConnectionException | CancellationException e) {
-            if (waitMs == 0) throw e;
-            // Only the asynchronous method throws if it cannot subscribe in time. This try needs no subscription.
-            return tryLock(0, leaseMs, isInterruptible);
+            return false; // Only the asynchronous method throws if it cannot subscribe in time.
         }
+    }
+
+    private boolean request(long waitMs, long leaseMs, boolean isInterruptible) throws InterruptedException {
+        RFuture<Boolean> reply = lock.tryLockAsync(waitMs, leaseMs, MILLISECONDS);
+        failAtShutdown(reply.toCompletableFuture());
+        // If an interrupt ended a reentry of `lock`, the caller would take its outer entries for lost.
+        return isInterruptible ? Replies.getInterruptibly(reply) : Replies.join(reply);
+    }
+
+    /** Only Redisson's timer ends an asynchronous wait, and the shutdown stops that timer. */
+    private void failAtShutdown(CompletableFuture<?> reply) {
+        CompletableFuture.delayedExecutor(SHUTDOWN_POLL_MS, MILLISECONDS, Runnable::run)
+                .execute(() -> {
+                    if (redisson.isShuttingDown())
+                        reply.completeExceptionally(new RedissonShutdownException("Redisson is shutdown"));
+                    if (!reply.isDone()) failAtShutdown(reply);
+                });
     }
 
     @Nullable

@@ -14,6 +14,8 @@ import io.github.redislock.Locks;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.parallel.Isolated;
@@ -122,6 +124,28 @@ class RolloutInPoolTest {
             assertTrue(Thread.interrupted());
         });
         assertEquals(0, SERVER.redis().exists("lasts"));
+    }
+
+    @Test
+    void aWaitThatHearsNoMessageStillGetsAFreeLock() throws Exception {
+        OLD.getLock("quiet").lock(1, HOURS);
+        expectNoOtherTask(() -> {
+            // Redisson tries once before it subscribes, and once afterwards.
+            Executor later = CompletableFuture.delayedExecutor(200, MILLISECONDS, Runnable::run);
+            whenWaiting("quiet", () -> later.execute(() -> SERVER.redis().del("quiet")));
+            assertTrue(new TheirLock(OLD, OLD.getLock("quiet")).tryLock(4000, 1000, true));
+        });
+    }
+
+    @Test
+    void theShutdownEndsAWait() throws Exception {
+        RedissonClient plain = Redisson.create(RedissonLocksTest.configOf(SERVER));
+        RedissonClient both = RedissonLocks.wrap(plain, Locks.connect(SERVER.uri()), Stage.BOTH);
+        OLD.getLock("shutdown").lock(1, HOURS);
+        expectNoOtherTask(() -> {
+            whenWaiting("shutdown", both::shutdown);
+            assertThrows(RuntimeException.class, both.getLock("shutdown")::lock);
+        });
     }
 
     private static void whenWaiting(String key, Runnable action) {
