@@ -221,12 +221,13 @@ func TestAnErrorThatProcessDoesNotReturnFollowsTheRule(t *testing.T) {
 	locks := closing(t, redislock.New(deferringClient{client}))
 	mutex := locks.Mutex("k")
 	ctx := lock(t, t.Context(), mutex)
-	for _, reported = range []error{io.EOF, nil} {
+	ofNeighbour := s.Set(ctx, "a", struct{}{}, 0).Err() // A pipeliner gives this error to the whole batch.
+	for _, reported = range []error{io.EOF, ofNeighbour, nil} {
 		_, err := locks.Commit(ctx, "k", mutex.Token(), increment)
 		expectKind(t, err, redislock.ErrUnconfirmed)
 	}
-	if count := s.Get(ctx, "count").Val(); count != "2" {
-		t.Error("two commits have counted to ", count)
+	if count := s.Get(ctx, "count").Val(); count != "3" {
+		t.Error("three commits have counted to ", count)
 	}
 	expectKind(t, locks.Guard(ctx, "k", mutex.Token()+1, "INCR", "count").Err(), redislock.ErrLost)
 }

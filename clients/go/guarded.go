@@ -187,7 +187,7 @@ func (g *guarded) send(ctx context.Context) try {
 	if ctx.Err() == nil {
 		ro.handleFailure(g.key, err)
 	}
-	isDelivered := use.mayHaveLeft(err)
+	isDelivered := use.mayHaveLeft(err) && !isOfArguments(err, g.words)
 	if isDelivered && isBroken(err) {
 		g.breaks++
 	}

@@ -19,7 +19,7 @@ const (
 // mayHaveLeft reports whether a server may have got the command that has ended with this error.
 func (u tokenUse) mayHaveLeft(err error) bool {
 	// go-redis can also write the token for a node that redirects, and then get no connection to the master.
-	if u == tokenIsUnread || lacksConnection(err) || isOfArguments(err) {
+	if u == tokenIsUnread || lacksConnection(err) {
 		return false
 	}
 	// A hook could have sent the printed token in a command of its own. The error then comes from a connection.
