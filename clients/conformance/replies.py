@@ -52,8 +52,8 @@ def loading(setup: Single) -> Iterator[None]:
     """The server reads slowly, and answers its clients after each key."""
     server = setup.server
     server.call("CONFIG", "SET", "rdbcompression", "no", "loading-process-events-interval-bytes", 1024)
-    server.call("DEBUG", "POPULATE", 2000, "{k}filler", 1024)
-    with ThreadPoolExecutor(1) as thread, setting(setup, "key-load-delay", 10_000):
+    server.call("DEBUG", "POPULATE", 200, "{k}filler", 1024)
+    with ThreadPoolExecutor(1) as thread, setting(setup, "key-load-delay", 100_000):
         thread.submit(server.call, "DEBUG", "RELOAD")
         eventually("the server loads", lambda: server.client.info("persistence")["loading"])
         yield

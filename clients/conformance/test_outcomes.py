@@ -257,7 +257,7 @@ def add_replicas(scene: Scene) -> list[Server]:
 
 @pytest.mark.setups("sentinel", "single", "cluster")
 def test_commit_that_awaits_a_replica_is_not_repeated(scene: Scene) -> None:
-    """First the wait times out. Then a demotion ends it, with another sentence."""
+    """First the wait times out. Then a demotion ends it, with another sentence, unless the machine is too busy."""
     prompt, late = add_replicas(scene)
     writer = Writer(scene)
     probe = "LOCK.COMMIT", "k", scene.server.call("LOCK.FENCE", "k"), "REPLICAS", 2, 2, "INCR", "{k}probe"
@@ -283,6 +283,8 @@ def test_commits_run_once_in_a_coordinated_failover(scene: Scene) -> None:
     assert isinstance(setup, Sentinel)
     near, distant = setup.replicas
     setup.exclude(distant)
+    # The sentinel promotes no replica whose INFO is older than three periods.
+    setup.sentinel.call("SENTINEL", "DEBUG", "info-period", 10_000)
     distant.call("REPLICAOF", HOST, setup.wire(0.7).port)
     wait_for_link(distant)
     setup.sentinel.call("SENTINEL", "SET", "main", "quorum", 1)
