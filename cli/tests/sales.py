@@ -29,6 +29,10 @@ def is_free(server: Server, key: str) -> bool:
     return server.call("LOCK.ACQUIRE", key, "bob", LEASE_MS) is not None
 
 
+def await_rewrite(server: Server) -> None:
+    eventually("the rewrite ends", lambda: "AOF rewrite finished successfully" in (server.folder / "log").read_text())
+
+
 def restart(*servers: Server) -> None:
     """Shuts all servers down cleanly, and then starts them. Their clients keep their logins."""
     for server in servers:

@@ -6,7 +6,7 @@ import pytest
 import redis
 from doctor_report import GOOD, faults, report
 from releases import RELEASES
-from sales import LEASE_MS, SAFEST, is_free, restart, sales, sell
+from sales import LEASE_MS, SAFEST, await_rewrite, is_free, restart, sales, sell
 from servers import MODULE, ROOT, Server, eventually
 from setups import succeeds, wait_for_link
 from site_under_test import Site, choose_server
@@ -36,6 +36,21 @@ def use_as_admin(site: Site, *settings: str, module: bool = True) -> Server:
 def safe_line() -> str:
     [line] = re.findall(r"To disable it, write `(.*?)`", OPERATIONS)
     return str(line)
+
+
+def apply_fix(site: Site, old_line: str) -> None:
+    [(new_line, commands)] = re.findall(r"`(.*)`; then: (.*)", faults(site)[WARNING]["fix"])
+    assert new_line == safe_line()
+    replace_in_conf(site.server, old_line, new_line)
+    for command in commands.split("; "):
+        assert f"`{command}`" in OPERATIONS
+        site.server.call(*command.split())
+    await_rewrite(site.server)
+
+
+def replace_in_conf(server: Server, old: str, new: str) -> None:
+    conf = server.folder / "redis.conf"
+    conf.write_text(conf.read_text().replace(old, new))
 
 
 def write_transactions(server: Server) -> None:
@@ -81,9 +96,19 @@ def test_without_dangerous_commands_an_older_module_loses_locks_and_doctor_warns
     require(module.exists(), "`scripts/released 0.7.0` has not built the module")
     server = use_as_admin(site, f'loadmodule "{module}"', WITHOUT_DANGEROUS, module=False)
     write_transactions(server)
-    assert WARNING in faults(site)
     restart(server)
     assert is_free(server, "a")
+
+    advice, command = faults(site)[WARNING]["fix"].split(": ")
+    assert advice.startswith("upgrade the module")
+    server.call(command)
+    await_rewrite(server)
+    assert server.call("LOCK.MACQUIRE", 2, "c", "d", "alice", LEASE_MS)
+    replace_in_conf(server, str(module), MODULE)
+    restart(server)
+    assert is_free(server, "b"), "the lost lock has come back"
+    assert not is_free(server, "c")
+    assert faults(site) == {}
 
 
 @pytest.mark.parametrize("program", ["redis-7.4", "redis-8.8", "valkey-9"])
@@ -131,16 +156,28 @@ def test_doctor_warns_of_a_disabled_user_where_it_loses_data(
 def test_the_fix_of_doctor_saves_what_the_aof_already_has(site: Site, line: str) -> None:
     server = use_as_admin(site, line)
     write_transactions(server)
-    [(new_line, command)] = re.findall(r"`(.*)`; then: (.*)", faults(site)[WARNING]["fix"])
-    assert new_line == safe_line()
-    conf = server.folder / "redis.conf"
-    conf.write_text(conf.read_text().replace(line, new_line))
-    server.call(*command.split())
+    apply_fix(site, line)
     assert faults(site) == {}
     assert "NOAUTH" in site.shell(f"redis-cli -p {server.port} PING").stdout
     restart(server)
     assert_kept(server)
     assert "NOAUTH" in site.shell(f"redis-cli -p {server.port} PING").stdout
+
+
+def test_the_fix_of_doctor_revives_no_dropped_commit_and_empowers_no_connection(site: Site) -> None:
+    line = "user default on nopass -@all +ping"
+    server = use_as_admin(site, line)
+    sell(server)
+    restart(server)
+    sell(server)
+    assert sales(server) == (1, 1)
+    with redis.Redis.from_url(f"redis://127.0.0.1:{server.port}") as anonymous:
+        assert anonymous.ping()
+        apply_fix(site, line)
+        with pytest.raises(redis.ConnectionError):
+            anonymous.get("sold")
+    restart(server)
+    assert sales(server) == (1, 1)
 
 
 @pytest.mark.parametrize("is_cured", [True, False])

@@ -1,5 +1,7 @@
 """Sentinel prefers `replica-priority` to the more advanced replica."""
 
+from functools import partial
+
 import pytest
 from doctor_report import CONFIRMED, GOOD, faults, report, use_three
 from sales import LEASE_MS, sales, sell
@@ -50,10 +52,18 @@ def test_a_cluster_ignores_priorities(site: Site) -> None:
     bus = free_port()
     master = site.use("cluster-enabled yes", f"cluster-port {bus}")
     master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    replica = site.add("cluster-enabled yes", f"cluster-port {free_port()}", "replica-priority 10")
-    replica.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus)
-    eventually("they have met", lambda: succeeds(replica, "CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID")))
-    wait_for_link(replica)
+    for _ in range(2):
+        replica = site.add("cluster-enabled yes", f"cluster-port {free_port()}", "replica-priority 10")
+        replica.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus)
+        eventually("they have met", partial(succeeds, replica, "CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID")))
+        wait_for_link(replica)
     eventually("a grant", lambda: succeeds(master, "LOCK.ACQUIRE", "k", "alice", LEASE_MS))
     master.call("LOCK.COMMIT", "k", master.call("LOCK.FENCE", "k"), 2, "INCR", "{k}n")
+    assert WARNING not in faults(site)
+
+
+def test_one_replica_leaves_no_choice(site: Site) -> None:
+    master = site.use(*GOOD)
+    site.add_replica(*GOOD, "replica-priority 10")
+    sell(master)
     assert WARNING not in faults(site)

@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from sales import LEASE_MS, SAFEST, is_free, restart, sales, sell
-from servers import ROOT, Server, eventually
+from sales import LEASE_MS, SAFEST, await_rewrite, is_free, restart, sales, sell
+from servers import ROOT, Server
 from site_under_test import Site, choose_server
 
 INSTALL = (ROOT / "docs/INSTALL.md").read_text()
@@ -30,7 +30,7 @@ def cure(server: Server) -> None:
     [(command, message)] = re.findall(r"run `(\w+)` whenever the log says `(.*?)`", INSTALL)
     assert message in (server.folder / "log").read_text()
     server.call(command)
-    eventually("the rewrite ends", lambda: "AOF rewrite finished successfully" in (server.folder / "log").read_text())
+    await_rewrite(server)
 
 
 @with_and_without_cure

@@ -15,6 +15,8 @@ const SAFE_RULES: &str = "default off ~* &* +@all";
 #[derive(Clone, Copy)]
 pub enum Rights {
     Enough,
+    /// The user lacks only `@dangerous`, where an older module has its records.
+    LacksOldRecords,
     Limited,
 }
 
@@ -24,13 +26,20 @@ pub fn check(facts: &Facts) -> Option<Finding> {
     }
     Some(match facts.default_rights? {
         Rights::Enough => pass("the user default may load locks and ordinary writes from the AOF"),
-        // This is no failure, because a distribution can add the server's fix to an older version.
+        // These are no failures, because a distribution can add the server's fix to an older version.
+        Rights::LacksOldRecords => warn(
+            "a restart with this module can lose locks, because the user default lacks @dangerous",
+            "upgrade the module at the next restart; before that: BGREWRITEAOF",
+        ),
+        // An open connection would get the new rights. Without the rewrite, the next start would run
+        // the commits that an earlier start has dropped.
         Rights::Limited => warn(
             "a restart can lose commits and locks, because this version loads the AOF with the \
              limited rights of the user default",
             format!(
                 "let clients, replicas and sentinels log in as other users; change the user's line \
-                 in redis.conf or the ACL file to `user {SAFE_RULES}`; then: ACL SETUSER {SAFE_RULES}"
+                 in redis.conf or the ACL file to `user {SAFE_RULES}`; then: ACL SETUSER default off; \
+                 CLIENT KILL USER default; ACL SETUSER {SAFE_RULES}; BGREWRITEAOF"
             ),
         ),
     })
@@ -60,10 +69,11 @@ fn read_rights(server: &mut Server, facts: &Facts) -> Result<Rights> {
         return Ok(Rights::Limited);
     }
     let needed = needed_commands(server)?;
-    for denied in user.text("commands").split(' ').filter_map(|rule| rule.strip_prefix('-')) {
+    let rules = user.text("commands");
+    for denied in rules.split(' ').filter_map(|rule| rule.strip_prefix('-')) {
         let is_needed = match denied.strip_prefix('@') {
             Some("all") => true,
-            Some("dangerous") => has_dangerous_records(facts),
+            Some("dangerous") => false,
             Some(category) => !commands_in(server, category)?.is_disjoint(&needed),
             // A rule for a command also applies to its subcommands, such as `xgroup|create`.
             None => needed.iter().any(|it| it == denied || it.starts_with(&format!("{denied}|"))),
@@ -71,6 +81,9 @@ fn read_rights(server: &mut Server, facts: &Facts) -> Result<Rights> {
         if is_needed {
             return Ok(Rights::Limited);
         }
+    }
+    if rules.contains("-@dangerous") && has_dangerous_records(facts) {
+        return Ok(Rights::LacksOldRecords);
     }
     Ok(Rights::Enough)
 }
