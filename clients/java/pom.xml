@@ -258,7 +258,7 @@
             <configuration>
               <suppressAnnotations><annotation>io.github.redislock.internal.SafeWait</annotation></suppressAnnotations>
               <signatures>
-                @defaultMessage In a ForkJoinPool, this can run another task under the caller's lock. Use Blocking.
+                @defaultMessage In a ForkJoinPool, this can run another task under the caller's lock. Use Blocking or OutsidePool.
                 java.util.concurrent.Future#get(**)
                 java.util.concurrent.CompletableFuture#get(**)
                 java.util.concurrent.CompletableFuture#join()

@@ -1,14 +1,12 @@
 package io.github.redislock.internal;
 
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.ForkJoinTask;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
-import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -66,35 +64,6 @@ public final class Blocking {
         } finally {
             left.complete(true);
         }
-    }
-
-    /** Makes a blocking call that has no asynchronous form. In a ForkJoinPool, that takes a new thread. */
-    public static <T> T callOutsidePool(Supplier<T> call) {
-        if (!ForkJoinTask.inForkJoinPool()) return call.get();
-        var result = new CompletableFuture<T>();
-        var thread = new Thread(() -> result.completeAsync(call, Runnable::run), "redis-lock-call");
-        thread.start();
-        try {
-            await(result, NO_LIMIT_NS);
-        } catch (InterruptedException e) {
-            thread.interrupt(); // The call decides what an interrupt means.
-            Thread.currentThread().interrupt();
-        }
-        try {
-            return join(result);
-        } catch (CompletionException e) {
-            if (e.getCause() instanceof RuntimeException error) throw error;
-            if (e.getCause() instanceof Error error) throw error;
-            throw e;
-        }
-    }
-
-    /** Is like `callOutsidePool`, for a call without a result. */
-    public static void runOutsidePool(Runnable call) {
-        callOutsidePool(() -> {
-            call.run();
-            return true;
-        });
     }
 
     private static void block(LatchBlocker blocker) throws InterruptedException {

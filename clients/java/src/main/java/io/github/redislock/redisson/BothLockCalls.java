@@ -4,9 +4,11 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import io.github.redislock.FencedLock;
+import io.github.redislock.internal.SafeWait;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
+import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 
 /**
@@ -17,7 +19,8 @@ import org.redisson.api.RLock;
  * @param ours the same lock behind Redisson's interface
  * @param theirs Redisson's lock
  */
-record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements Proxies.Handler {
+@SafeWait("`theirs` is a proxy that calls Redisson outside the pool.")
+record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxies.Handler {
     /**
      * The minimum lease for the next try if our lease has ended before Redisson's lock was granted. The caller's lease
      * can be shorter than the round trips.
@@ -49,7 +52,7 @@ record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements P
                 yield holdCount() > 0;
             }
             case "getHoldCount" -> holdCount();
-            case "getToken" -> theirs.getToken();
+            case "getToken" -> Proxies.forward(theirs, method, arguments);
             case "isLocked" -> ours.isLocked() || theirs.isLocked();
             case "forceUnlock" -> {
                 boolean hadTheirs = theirs.forceUnlock();
@@ -76,15 +79,15 @@ record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements P
                     // Our lease has run during the wait for Redisson's lock, so it starts anew.
                     hasBoth = lock.hold().extend(Duration.ofMillis(entry.leaseMs));
                     if (hasBoth) return grant;
-                    leave(theirs::unlock);
+                    leave(theirs);
                     if (ourLeaseMs > 0) ourLeaseMs = Math.max(ourLeaseMs, SLOW_LEASE_MS);
                 }
             } finally {
-                if (!hasBoth) leave(ours::unlock);
+                if (!hasBoth) leave(ours);
             }
             if (!entry.mayWait()) return entry.refusal();
             // Leave the outer entries too. They have lost Redisson's lock, and would keep our lock through all turns.
-            while (ours.getHoldCount() > 0) leave(ours::unlock);
+            while (ours.getHoldCount() > 0) leave(ours);
         }
     }
 
@@ -107,14 +110,14 @@ record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements P
         int theirCount = theirs.getHoldCount();
         int ourCount = ours.getHoldCount();
         if (theirCount > 0 && ourCount > 0) return Math.min(theirCount, ourCount);
-        for (int left = 0; left < theirCount; left++) leave(theirs::unlock);
-        for (int left = 0; left < ourCount; left++) leave(ours::unlock);
+        for (int left = 0; left < theirCount; left++) leave(theirs);
+        for (int left = 0; left < ourCount; left++) leave(ours);
         return 0;
     }
 
-    private static void leave(Runnable unlock) {
+    private static void leave(RLock lock) {
         try {
-            unlock.run();
+            lock.unlock();
         } catch (IllegalMonitorStateException e) {
             // The lock is lost, so nothing is left to free.
         }
@@ -171,16 +174,17 @@ record BothLockCalls(FencedLock lock, RLock ours, TheirLock theirs) implements P
 
         /** Returns the token or true, or null if the turn has ended without the lock. */
         @Nullable
-        Object takeTheirs(TheirLock theirs, long turnMs) throws InterruptedException {
+        @SafeWait("`theirs` is a proxy that calls Redisson outside the pool.")
+        Object takeTheirs(RLock theirs, long turnMs) throws InterruptedException {
             long wait = Math.min(turnMs, restMs());
             long lease = leaseMs > 0 ? leaseMs : -1; // Redisson's word for no fixed lease
             // An interrupt can come during the wait for our lock. Redisson would then throw, and perhaps keep its lock.
             boolean defersInterrupt = !isInterruptible() && Thread.interrupted();
             try {
                 if (method.getName().endsWith("Token")) {
-                    return theirs.tryLockAndGetToken(wait, lease);
+                    return ((RFencedLock) theirs).tryLockAndGetToken(wait, lease, MILLISECONDS);
                 }
-                return theirs.tryLock(wait, lease, isInterruptible()) ? true : null;
+                return theirs.tryLock(wait, lease, MILLISECONDS) ? true : null;
             } catch (InterruptedException e) {
                 if (isInterruptible()) throw e;
                 defersInterrupt = true;

@@ -13,9 +13,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.redislock.Locks;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
+import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicLong;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.parallel.Isolated;
@@ -127,14 +128,13 @@ class RolloutInPoolTest {
     }
 
     @Test
-    void aWaitThatHearsNoMessageStillGetsAFreeLock() throws Exception {
-        OLD.getLock("quiet").lock(1, HOURS);
+    void theLockBelongsToTheCallersThread() throws Exception {
+        var callerId = new AtomicLong();
         expectNoOtherTask(() -> {
-            // Redisson tries once before it subscribes, and once afterwards.
-            Executor later = CompletableFuture.delayedExecutor(200, MILLISECONDS, Runnable::run);
-            whenWaiting("quiet", () -> later.execute(() -> SERVER.redis().del("quiet")));
-            assertTrue(new TheirLock(OLD, OLD.getLock("quiet")).tryLock(4000, 1000, true));
+            callerId.set(Thread.currentThread().getId());
+            BOTH.getLock("owned").lock(1, HOURS);
         });
+        assertTrue(OLD.getLock("owned").isHeldByThread(callerId.get()));
     }
 
     @Test
@@ -150,10 +150,18 @@ class RolloutInPoolTest {
 
     private static void whenWaiting(String key, Runnable action) {
         var thread = new Thread(() -> {
-            eventually("the caller waits for Redisson's lock", () -> isAwaited(key));
+            eventually("the caller waits for Redisson's lock", () -> isAwaited(key) && awaitsMessage());
             action.run();
         });
         thread.start();
+    }
+
+    /** Redisson sends a request after it has subscribed. An interrupt at that moment gives a RedisException. */
+    private static boolean awaitsMessage() {
+        return Thread.getAllStackTraces().entrySet().stream()
+                .filter(thread -> thread.getKey().getName().equals("redis-lock-call"))
+                .flatMap(thread -> Arrays.stream(thread.getValue()))
+                .anyMatch(frame -> frame.getClassName().equals(Semaphore.class.getName()));
     }
 
     private static boolean isAwaited(String key) {
