@@ -37,8 +37,9 @@ pub fn check(facts: &Facts) -> Option<Finding> {
             "a restart can lose commits and locks, because this version loads the AOF with the \
              limited rights of the user default",
             format!(
-                "let clients, replicas and sentinels log in as other users; change the user's line \
-                 in redis.conf or the ACL file to `user {SAFE_RULES}`; then: ACL SETUSER default off; \
+                "log in as another administrator; let clients, replicas and sentinels log in as \
+                 other users; change the user's line in redis.conf or the ACL file to \
+                 `user {SAFE_RULES}`; then: ACL SETUSER default off; \
                  CLIENT KILL USER default; ACL SETUSER {SAFE_RULES}; BGREWRITEAOF"
             ),
         ),
