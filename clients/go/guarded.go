@@ -198,19 +198,15 @@ func (g *guarded) send(ctx context.Context) try {
 	return outcome
 }
 
-// pipeliner matches go-redis's AutoPipeliner, a type that the oldest supported go-redis lacks.
-type pipeliner interface{ IsBlocking() bool }
-
 // process passes a try to the client. If the reply is lost, the server may have run the command, so go-redis must not
 // repeat it.
 func (g *guarded) process(ctx context.Context, cmd once) (tokenUse, error) {
 	_, isOwn := g.client.redis.(*failover)
 	_, isInMemory := g.client.redis.(*memoryServer)
-	_, isPipeliner := g.client.redis.(pipeliner)
-	if !g.isCommit() && !isOwn && !isInMemory && !isPipeliner {
+	if !g.isCommit() && !isOwn && !isInMemory {
 		return g.processWithPlainToken(ctx, cmd)
 	}
-	token := &watchedToken{number: g.token, cmd: cmd}
+	token := &watchedToken{number: g.token}
 	cmd.Args()[2] = token
 	err := g.complete(ctx, cmd)
 	if err == nil && g.isCommit() {

@@ -43,7 +43,6 @@ func (w watchedArgs) Args() []any {
 // connection has failed before or after its command. But no server can have a token that nobody has read.
 type watchedToken struct {
 	number int64
-	cmd    once
 	use    atomic.Int32
 }
 
@@ -66,9 +65,6 @@ func (t *watchedToken) MarshalBinary() ([]byte, error) {
 	if !t.change(tokenIsPrinted, tokenIsWritten) && tokenUse(t.use.Load()) == tokenIsWithdrawn {
 		return nil, errors.New("redislock: the command was withdrawn")
 	}
-	// A cluster's pipeliner sends a command again after MOVED or a failed login. If the reply is then lost, it keeps that
-	// old error, which would deny that the command has run.
-	t.cmd.SetErr(nil)
 	return []byte(text), nil
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod config_file;
+mod default_rights;
 mod default_user;
 mod facts;
 mod failover;
