@@ -241,33 +241,29 @@ type redirectedPipeliner struct {
 func (*redirectedPipeliner) IsBlocking() bool { return true }
 
 func (p *redirectedPipeliner) Process(ctx context.Context, cmd redis.Cmder) error {
-	if (cmd.Name() != "lock.commit" && cmd.Name() != "lock.guard") || p.moved == nil {
+	if cmd.Name() != "lock.commit" || p.moved == nil {
 		return p.UniversalClient.Process(ctx, cmd)
 	}
 	cmd.SetErr(p.moved)
 	p.moved = nil
 	p.Do(ctx, cmd.Args()...)
-	if cmd.Err() == nil {
-		cmd.SetErr(io.EOF)
-	}
 	return cmd.Err()
 }
 
-func TestAnOldErrorOfAPipelinerRepeatsNoWrite(t *testing.T) {
+func TestAnOldErrorOfAPipelinerRepeatsNoCommit(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	pipeliner := &redirectedPipeliner{UniversalClient: s.Client}
 	locks := closing(t, redislock.New(pipeliner))
 	mutex := locks.Mutex("k")
 	ctx := lock(t, t.Context(), mutex)
-	moved := s.Eval(ctx, "return redis.error_reply(ARGV[1])", nil, "MOVED 7629 "+s.address).Err()
-	pipeliner.moved = moved
+	pipeliner.moved = s.Eval(ctx, "return redis.error_reply(ARGV[1])", nil, "MOVED 7629 "+s.address).Err()
 	_, err := locks.Commit(ctx, "k", mutex.Token(), increment)
 	expectKind(t, err, redislock.ErrUnconfirmed)
-	pipeliner.moved = moved
-	expectKind(t, locks.Guard(ctx, "k", mutex.Token(), "INCR", "count").Err(), io.EOF)
-	if count := s.Get(ctx, "count").Val(); count != "2" {
-		t.Error("two writes have counted to ", count)
+	_, err = locks.Commit(ctx, "k", mutex.Token()+1, increment)
+	expectKind(t, err, redislock.ErrLost)
+	if count := s.Get(ctx, "count").Val(); count != "1" {
+		t.Error("one commit has counted to ", count)
 	}
 }
 

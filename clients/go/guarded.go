@@ -208,7 +208,12 @@ func (g *guarded) process(ctx context.Context, cmd once) (tokenUse, error) {
 	}
 	token := &watchedToken{number: g.token}
 	cmd.Args()[2] = token
-	err := g.complete(ctx, cmd)
+	var err error
+	if _, isPipeliner := g.client.redis.(pipeliner); isPipeliner {
+		err = g.completePipelined(ctx, cmd, token)
+	} else {
+		err = g.complete(ctx, cmd)
+	}
 	if err == nil && g.isCommit() {
 		_, err = cmd.Slice() // If a hook has hidden an error, the replies are missing.
 	}

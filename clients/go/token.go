@@ -44,6 +44,7 @@ func (w watchedArgs) Args() []any {
 type watchedToken struct {
 	number int64
 	use    atomic.Int32
+	writes atomic.Int32
 }
 
 func (t *watchedToken) change(from, to tokenUse) bool {
@@ -65,6 +66,7 @@ func (t *watchedToken) MarshalBinary() ([]byte, error) {
 	if !t.change(tokenIsPrinted, tokenIsWritten) && tokenUse(t.use.Load()) == tokenIsWithdrawn {
 		return nil, errors.New("redislock: the command was withdrawn")
 	}
+	t.writes.Add(1)
 	return []byte(text), nil
 }
 
