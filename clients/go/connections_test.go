@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -53,7 +52,7 @@ type noDeadlines struct{ net.Conn }
 func (noDeadlines) SetReadDeadline(time.Time) error  { return errors.ErrUnsupported }
 func (noDeadlines) SetWriteDeadline(time.Time) error { return errors.ErrUnsupported }
 
-// serveTLS lets the server listen for TLS too, with the certificate of httptest.
+// serveTLS lets the server listen for TLS too, even after a restart, with the certificate of httptest.
 func serveTLS(t *testing.T, s *server) (address string, config *tls.Config) {
 	web := httptest.NewTLSServer(nil)
 	web.Close()
@@ -68,9 +67,11 @@ func serveTLS(t *testing.T, s *server) (address string, config *tls.Config) {
 		}
 		t.Skip("this server has no TLS")
 	}
-	address = web.Listener.Addr().String()
+	port := nextPort()
+	address = "127.0.0.1:" + port
 	check(t, s.Do(t.Context(), "CONFIG", "SET", "tls-cert-file", file, "tls-key-file", file, "tls-auth-clients", "no",
-		"tls-port", strings.TrimPrefix(address, "127.0.0.1:")).Err())
+		"tls-port", port).Err())
+	s.args = append(s.args, "--tls-cert-file", file, "--tls-key-file", file, "--tls-auth-clients", "no", "--tls-port", port)
 	config = &tls.Config{RootCAs: x509.NewCertPool()}
 	config.RootCAs.AddCert(web.Certificate())
 	return address, config
