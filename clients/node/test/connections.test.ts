@@ -7,7 +7,7 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster, createMultiDbClient, createSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
-import { aborted, eventually, LONG, suite, times } from './scene';
+import { aborted, eventually, LONG, type Scene, type Server, suite, times } from './scene';
 
 suite('connections', {
   async 'a refused connection for blocked requests is not tried again at every turn'(scene) {
@@ -330,6 +330,50 @@ suite('Sentinel with node-redis', {
     assert.equal(await Promise.race([end, sleep(10_000, 'still running', { ref: false })]), 'ended');
   },
 }, ['node-redis']);
+
+/** Kills the server of a holder, and blocks the event loop past the client's next attempt to connect. */
+async function stallInOutage(scene: Scene, server: Server, client: Redis | Cluster): Promise<void> {
+  scene.cleanups.push(() => client.disconnect());
+  client.on('error', ignore);
+  const hold = await new Locks(client).acquire('k', { ttl: LONG });
+  await client.ping();
+  let attempts = 0;
+  client.on('reconnecting', () => {
+    attempts++;
+    // Node runs timers of equal length together. So an attempt without a stall changes their order in the next one.
+    if (attempts % 2 === 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+  });
+  await server.kill();
+  await eventually('two stalls have passed', () => attempts > 4);
+  hold.signal.throwIfAborted();
+}
+
+const constantDelay = () => 100;
+
+// Each test has its own suite, because the tests of one suite would stall each other.
+suite('a stall while a client reconnects', {
+  async 'loses no lock'(scene) {
+    const server = await scene.server();
+    await stallInOutage(scene, server, new Redis({ host, port: server.port, retryStrategy: constantDelay }));
+  },
+}, ['ioredis']);
+
+suite('a stall while a client of Sentinel reconnects', {
+  async 'loses no lock'(scene) {
+    const master = await scene.server();
+    const { port } = await scene.bareServer(`sentinel monitor main ${host} ${master.port} 2`);
+    await stallInOutage(scene, master, new Redis({ name: 'main', sentinels: [{ host, port }], retryStrategy: constantDelay }));
+  },
+}, ['ioredis']);
+
+suite('a stall while a client of a cluster reconnects', {
+  async 'loses no lock'(scene) {
+    const server = await scene.server('cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`);
+    await server.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383);
+    await eventually('the cluster is up', async () => (await server.redis.cluster('INFO')).includes('state:ok'));
+    await stallInOutage(scene, server, new Cluster([{ host, port: server.port }], { clusterRetryStrategy: constantDelay }));
+  },
+}, ['ioredis']);
 
 suite('shared writes', {
   async 'releases do not wait for code that blocks'(scene) {
