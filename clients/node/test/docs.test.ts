@@ -13,8 +13,8 @@ function programOf(page: string, heading: string, port: number): string {
   return code.replace('localhost:6379', `${host}:${port}`);
 }
 
-async function countGuards({ redis }: Server): Promise<number> {
-  return Number(/cmdstat_lock\.guard:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1]);
+async function countCalls({ redis }: Server, command: string): Promise<number> {
+  return Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(await redis.info('commandstats'))?.[1] ?? 0);
 }
 
 suite('programs with ioredis', {
@@ -30,7 +30,8 @@ suite('programs with ioredis', {
     await server.free('account:{7}');
     assert.equal(await program.ended, 0, program.output);
     assert.equal(await server.redis.get('account:{7}:balance'), '50');
-    assert.equal(await countGuards(server), 10, 'each job reads with guard, and writes with commit');
+    assert.equal(await countCalls(server, 'lock.guard'), 10, 'each job reads with guard');
+    assert.equal(await countCalls(server, 'lock.commit'), 10, 'each job writes with commit');
   },
 }, ['ioredis']);
 
@@ -52,7 +53,8 @@ suite('programs with node-redis', {
     await eventually('it leaves before its wait ends', async () => !(await server.info('seat:{1}', 'waiters')), 4000);
     await server.free('seat:{1}');
     assert.deepEqual((await times(4, () => book())).sort(), [201, 409, 409, 409]);
-    assert.equal(await countGuards(server), 4, 'each request reads with guard, and writes with commit');
+    assert.equal(await countCalls(server, 'lock.guard'), 4, 'each request reads with guard');
+    assert.equal(await countCalls(server, 'lock.commit'), 1, 'the winner writes with commit');
     assert.equal(await server.redis.get('seat:{1}:guest'), 'alice', 'the data is in the slot of its lock');
   },
 }, ['node-redis']);

@@ -47,6 +47,10 @@ def count_guards(server: Server) -> int:
     return count_calls(server, "lock.guard")
 
 
+def count_commits(server: Server) -> int:
+    return count_calls(server, "lock.commit")
+
+
 def python(*arguments: str, **options: Any) -> str:
     return str(subprocess.check_output([sys.executable, *arguments], text=True, timeout=60, **options))
 
@@ -72,6 +76,7 @@ def test_recipe_charges_once(setup: Single) -> None:
         assert list(threads.map(lambda _: names["pay"](locks, 7, 100), range(4))) == ["receipt"] * 4
     charge.assert_called_once_with(100, idempotency_key="order-7")
     assert sum(map(count_guards, setup.data_servers())) == 4, "each call reads with guard"
+    assert sum(map(count_commits, setup.data_servers())) == 1, "the first call writes with commit"
 
 
 @pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
@@ -171,7 +176,8 @@ def slow():
     with service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=tmp_path) as worker:
         python("-c", "import tasks\nfor _ in range(30): tasks.deposit.delay(7, 1)", cwd=tmp_path)
         eventually("all deposits arrive", lambda: server.call("GET", "account:{7}:balance") == "30")
-        assert count_guards(server) == 30, "each task reads with guard, and writes with commit"
+        assert count_guards(server) == 30, "each task reads with guard"
+        assert count_commits(server) == 30, "each task writes with commit"
         python("-c", "import tasks; tasks.slow.delay()", cwd=tmp_path)
         eventually("the task runs", lambda: server.call("EXISTS", "slow", "finished"))
         worker.terminate()
@@ -209,7 +215,8 @@ async def start_leader():
         ThreadPoolExecutor(10) as guests,
     ):
         assert sorted(guests.map(book, [1] * 10)) == [200] + [409] * 9
-        assert count_guards(server) == 10, "each request reads with guard, and writes with commit"
+        assert count_guards(server) == 10, "each request reads with guard"
+        assert count_commits(server) == 1, "the winner writes with commit"
         assert server.call("GET", "seat:{1}:guest") == "alice", "the data is in the slot of its lock"
         assert post("/lead") == 200
         eventually("a background task holds a lock", lambda: server.call("EXISTS", "leader"))
