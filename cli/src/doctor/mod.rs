@@ -62,6 +62,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("tls", |facts, _| failover::tls(facts)),
     ("sentinels", group::sentinels),
     ("cluster", |facts, _| group::cluster(facts)),
+    ("delays", |facts, _| failover::cluster_delays(facts)),
     ("open-slots", |facts, _| group::open_slots(facts)),
     ("quarantine", wait::quarantine),
     ("tcp-keepalive", |facts, _| settings::keepalive(facts)),
