@@ -1,31 +1,13 @@
-"""The files and scripts of docs/FAILOVER.md, and a group that is made of them. Only the addresses differ."""
+"""A group that is made of the files and scripts of docs/FAILOVER.md. Only the addresses differ."""
 
 import re
 
-from servers import ROOT, Server, eventually
+from pages import PASSWORD, block, script, sentinel_conf
+from servers import Server, eventually
 from setups import succeeds
 from site_under_test import Site, url
 
-FAILOVER = (ROOT / "docs/FAILOVER.md").read_text()
-PASSWORD = "PASSWORD"
 LEASE_MS = 600_000
-
-
-def script(word: str, language: str = "sh") -> str:
-    """Returns the first block of code that has `word`."""
-    blocks: list[str] = re.findall(rf"```{language}\n(.*?)```", FAILOVER, re.DOTALL)
-    return next(it for it in blocks if word in it)
-
-
-def block(line: str) -> list[str]:
-    """Returns the lines of the first block of settings that has `line`."""
-    return script(line, "text").splitlines()
-
-
-def sentinel_conf(master: Server) -> list[str]:
-    lines = [line.replace("10.0.0.1 6379", f"127.0.0.1 {master.port}") for line in block("port 26379")[1:]]
-    assert f"sentinel monitor mymaster 127.0.0.1 {master.port} 2" in lines, "no other machine may be contacted"
-    return lines
 
 
 class PageGroup:
@@ -36,7 +18,8 @@ class PageGroup:
         self.sentinels: list[Server] = []
         self.password_file = site.folder / "redis-password"
         self.password_file.write_text(f"{PASSWORD}\n")
-        settings = [*block("confirm-grants yes"), *block("masterauth")]
+        # The test servers make no snapshots, but a server without a line `save` does.
+        settings = ["save 3600 1", *block("confirm-grants yes"), *block("masterauth")]
         master = site.add(*settings)
         self.servers = [master, *(site.add(*settings, f"replicaof 127.0.0.1 {master.port}") for _ in range(2))]
         for server in self.servers:
@@ -45,12 +28,13 @@ class PageGroup:
         eventually("a grant is confirmed", lambda: succeeds(master, "LOCK.ACQUIRE", "held", "alice", LEASE_MS))
         self.token = master.call("LOCK.FENCE", "held")
 
-    def add_sentinels(self, password: str = PASSWORD) -> list[Server]:
+    def add_sentinels(self, password: str = PASSWORD, is_patient: bool = True) -> list[Server]:
+        """A patient sentinel starts no failover because of a stall of the machine."""
         lines = [re.sub("^requirepass .*", f"requirepass {password}", it) for it in sentinel_conf(self.servers[0])]
         self.sentinels = [self.site.add_sentinel(*lines, password=password) for _ in range(3)]
-        for sentinel in self.sentinels:
-            # A stall of the machine must not start a second failover.
-            sentinel.call("SENTINEL", "SET", "mymaster", "down-after-milliseconds", 30_000)
+        if is_patient:
+            for sentinel in self.sentinels:
+                sentinel.call("SENTINEL", "SET", "mymaster", "down-after-milliseconds", 30_000)
         eventually("the sentinels know the group", lambda: all(map(knows_group, self.sentinels)))
         return self.sentinels
 

@@ -5,10 +5,11 @@ import re
 import pytest
 import redis
 from doctor_report import GOOD, faults, report
-from failover_page import FAILOVER, PASSWORD, PageGroup, block, script, sentinel_conf
+from failover_page import PageGroup
+from pages import FAILOVER, PASSWORD, block, script, sentinel_conf
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from servers import ROOT, Server
+from servers import ROOT, Server, eventually
 from site_under_test import Site, choose_server, url
 from test_recipes import MASTER_CLI, RECIPES, WITH_REDIS_CLI, WITH_TAKEOVER, Hosts
 
@@ -43,6 +44,19 @@ def test_the_files_doctor_and_the_planned_failover_work_together(
     group.type_in(script(word))
     group.expect_lock_on(group.await_new_master())
     group.type_in(script("has_recovered"))
+
+
+def test_doctor_has_no_warning_for_the_setup(site: Site) -> None:
+    group = PageGroup(site)
+    site.url = url(*group.add_sentinels(is_patient=False), scheme="redis+sentinel") + "/mymaster"
+    logins = f"--password-file {group.password_file} --sentinel-password-file {group.password_file}"
+    # Under a low limit of open files, a server lowers its `maxclients`.
+    has_few_files = int(group.servers[0].client.info()["maxclients"]) < 10_000
+    expected = ["WARN maxclients"] if has_few_files else []
+    # The title of a server's process hides its options.
+    eventually(
+        "doctor finds nothing", lambda: [it for it in faults(site, logins) if it != "SKIP loadmodule"] == expected
+    )
 
 
 def test_the_planned_failover_with_another_password_for_the_sentinels(site: Site) -> None:

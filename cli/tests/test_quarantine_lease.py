@@ -4,7 +4,7 @@ import re
 
 import pytest
 import redis
-from failover_page import FAILOVER, block
+from pages import FAILOVER, block
 from servers import Server, eventually, free_port
 from setups import succeeds
 from site_under_test import Site

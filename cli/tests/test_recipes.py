@@ -9,7 +9,7 @@ from tempfile import mkdtemp
 
 import pytest
 import redis
-from failover_page import block
+from pages import block
 from servers import PATIENCE_S, ROOT, Server, eventually
 from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
 

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from failover_page import FAILOVER
+from pages import FAILOVER
 from servers import PATIENCE_S, Server, eventually
 from site_under_test import Site
 from test_helm_values import Release, locking, server_lines

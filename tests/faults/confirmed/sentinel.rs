@@ -122,8 +122,9 @@ impl Watched {
             within(RETRY_AFTER, || master_of(&mut sentinel).filter(|port| *port != old_port))
         });
         self.hosts.order(old, &format!("REPLICAOF 127.0.0.1 {new_port}"));
-        self.hosts.order(old, "CLIENT KILL TYPE normal");
+        // The page first closes the connections of other writers. The campaigns have none.
         self.hosts.order(old, "CLIENT UNPAUSE");
+        self.hosts.order(old, "CLIENT KILL TYPE normal");
         self.hosts.order(old, "CONFIG SET repl-ping-replica-period 1");
         self.hosts.order(old, "CONFIG REWRITE");
     }
