@@ -8,11 +8,12 @@ The protocol of a worker follows. "The work" is the code that runs while the loc
     ports=7001,7002             the ports of the server, the sentinels or some nodes, on 127.0.0.1; the worker uses all
                                   of them, in this order
     tls=PATH                    use TLS, and trust the CA in this PEM file; the certificate is for 127.0.0.1 and
-                                  localhost, and the client needs none
+                                  localhost, and the client needs none; sentinels use TLS too
     connect_timeout=MS          the time that the user's client allows for opening a connection, and for its commands
     user=NAME password=TEXT     the login for the servers
     sentinel_user=NAME          the login for the sentinels
       sentinel_password=TEXT
+    one_thread=1                an event loop with several threads gets only one, so that `busy=` blocks it
     LOCK                        the lock for `go`
 
 A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options can follow: `ttl=`, `wait=`, `at_least=`,

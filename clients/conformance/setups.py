@@ -1,13 +1,15 @@
-"""The four kinds of servers on which most scenarios run. zones.py has two more."""
+"""The four kinds of servers on which most scenarios run. zones.py and production.py have more."""
 
 import sys
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import redis
+from pages import acl_rules
 from processes import Process
 from proxy import Proxy
-from servers import RESERVED, ROOT, Server, eventually
+from servers import RESERVED, Server, eventually
 from tls import TlsProxy
 
 HOST = "127.0.0.1"
@@ -39,6 +41,7 @@ class Single:
         self.folder, self.program, self.module, self.cleanup = folder, program, module, cleanup
         self.started: list[Server] = []
         self.arguments: dict[str, object] = {"setup": self.name}  # for the workers
+        self.environment: dict[str, str] = {}  # likewise
         self.build()
         self.wait_until_ready()
         self.server.call("CONFIG", "RESETSTAT")
@@ -51,11 +54,24 @@ class Single:
         module = [f'loadmodule "{self.module}"'] if self.module and not sentinel else []
         debug = [] if sentinel else ["enable-debug-command local"]
         folder = self.folder / str(len(self.started))
-        server = Server(folder, *module, *debug, *settings, module=False, sentinel=sentinel, program=self.program)
+        server = Server(
+            folder,
+            *module,
+            *debug,
+            *settings,
+            module=False,
+            sentinel=sentinel,
+            program=self.program,
+            login=self.login(sentinel),
+        )
         self.started.append(server)
         self.cleanup.enter_context(RESERVED.pop(server.port))
         self.cleanup.callback(server.kill)
         return server
+
+    def login(self, is_sentinel: bool) -> dict[str, object]:
+        """Returns the options with which the harness connects to a server."""
+        return {}
 
     def public_port(self, server: Server) -> int:
         """Returns the port by which sentinels and nodes name the server."""
@@ -66,9 +82,7 @@ class Single:
 
     def restrict(self) -> None:
         """Gives new workers the user of OPERATIONS.md, with the keys and the guarded commands of the scenarios."""
-        page = (ROOT / "docs/OPERATIONS.md").read_text().splitlines()
-        rules = [word for line in page if line.startswith("ACL SETUSER app") for word in line.split()[3:]]
-        rules += ["~*", "+rpush", "+incr"]
+        rules = [*acl_rules("app"), "~*", "+rpush", "+incr", "+decr", "+hexists", "+hincrby"]
         for server in self.data_servers():
             if "redislock" not in server.call("ACL", "CAT") and "+@redislock" in rules:
                 rules.remove("+@redislock")
@@ -120,6 +134,20 @@ class Single:
         self.arguments["connect_timeout"] = CONNECT_TIMEOUT_MS
 
 
+class Replicated(Single):
+    """A setup in which the master of `k` has two replicas and confirmed grants."""
+
+    replicas: list[Server]
+
+    def await_successor(self) -> None:
+        old = self.server
+        (self.server,) = eventually("a replica is promoted", lambda: list(filter(is_master, self.replicas)))
+        self.replicas[self.replicas.index(self.server)] = old
+        self.masters[self.masters.index(old)] = self.server
+        eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "{k}probe", "harness", 60_000))
+        self.server.call("LOCK.RELEASE", "{k}probe", "harness")
+
+
 class Distant(Single):
     """One server with TLS and an ACL, behind a long round trip. Connections open slowly. The harness is near."""
 
@@ -146,7 +174,7 @@ class Distant(Single):
         self.network.opening_s = opening_s
 
 
-class Sentinel(Single):
+class Sentinel(Replicated):
     """A master and two replicas with confirmed grants, and a sentinel that fails over only when it is told to."""
 
     name = "sentinel"
@@ -205,8 +233,8 @@ class Sentinel(Single):
         (self.server,) = self.masters
         self.wait_until_ready()
 
-    def hand_over(self) -> None:
-        """Makes the planned failover of FAILOVER.md. The old master becomes a replica."""
+    def hand_over(self, once_paused: Callable[[], None] = lambda: None) -> None:
+        """Takes the steps of FAILOVER's script, with more patience. The old master becomes a replica."""
         old = self.server
 
         def are_level() -> bool:
@@ -217,17 +245,24 @@ class Sentinel(Single):
             port = int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
             return [replica for replica in self.replicas if self.public_port(replica) == port]
 
+        (period,) = old.client.config_get("repl-ping-replica-period").values()
         old.call("CONFIG", "SET", "repl-ping-replica-period", 1_000_000)
         old.call("CLIENT", "PAUSE", 120_000, "WRITE")
         eventually("the replicas have all writes", are_level)
+        once_paused()
         eventually("the failover begins", lambda: succeeds(self.sentinel, "SENTINEL", "FAILOVER", "main"))
         self.masters = eventually("the sentinel names a replica", named)
         (self.server,) = self.masters
         self.replicas[self.replicas.index(self.server)] = old
         old.call("REPLICAOF", HOST, self.public_port(self.server))
+        for client in old.client.client_list("normal"):
+            if not client["cmd"].startswith("lock."):
+                old.call("CLIENT", "KILL", "ID", client["id"])
+        old.call("CLIENT", "UNPAUSE")
         for kind in "normal", "pubsub":
             old.call("CLIENT", "KILL", "TYPE", kind)
-        old.call("CLIENT", "UNPAUSE")
+        old.call("CONFIG", "SET", "repl-ping-replica-period", period)
+        old.call("CONFIG", "REWRITE")
         self.wait_until_ready()
 
     def exclude(self, replica: Server) -> None:
@@ -268,10 +303,13 @@ class Cluster(Single):
     def build(self) -> None:
         self.masters = [self.start("cluster-enabled yes") for _ in range(3)]
         self.assign_slots()
-        for number, node in enumerate(self.masters):
-            for other in self.masters[:number]:
-                node.call("CLUSTER", "MEET", HOST, other.port)
+        self.introduce(self.masters)
         self.server, self.ports = self.masters[1], [node.port for node in self.masters[::2]]
+
+    def introduce(self, nodes: list[Server]) -> None:
+        for number, node in enumerate(nodes):
+            for other in nodes[:number]:
+                node.call("CLUSTER", "MEET", HOST, other.port)
 
     def assign_slots(self) -> None:
         for number, slots in enumerate([(0, 5460), (5461, 10922), (10923, 16383)]):
@@ -305,8 +343,11 @@ class Cluster(Single):
     def migrate_keys(self) -> Server:
         """Moves the keys to another master, and returns that one. The slot stays, so its master replies with ASK."""
         target = self.open_slot()
-        self.server.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *self.server.call("KEYS", "*"))
+        self.migrate(target, self.server.call("KEYS", "*"))
         return target
+
+    def migrate(self, target: Server, keys: list[str]) -> None:
+        self.server.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *keys)
 
     def close_slot(self, target: Server) -> None:
         for node in target, self.server, self.masters[2]:
@@ -324,9 +365,12 @@ class Cluster(Single):
         return replica
 
     def attach(self, replica: Server) -> None:
-        eventually("the replica knows all slots", lambda: len(replica.call("CLUSTER", "SLOTS")) == 3)
-        replica.call("CLUSTER", "REPLICATE", self.server.call("CLUSTER", "MYID"))
+        self.follow(replica, self.server)
         wait_for_link(replica)
+
+    def follow(self, replica: Server, master: Server) -> None:
+        eventually("the replica knows all slots", lambda: len(replica.call("CLUSTER", "SLOTS")) == 3)
+        replica.call("CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID"))
 
     def fail_over(self) -> None:
         self.replace_master(self.add_replica())
@@ -346,6 +390,19 @@ def succeeds(server: Server, *words: object) -> bool:
     with suppress(redis.ResponseError):
         return bool(server.call(*words))
     return False
+
+
+def is_master(server: Server) -> bool:
+    return bool(server.call("ROLE")[0] == "master")
+
+
+def wait_until_it_knows_all(sentinel: Server) -> None:
+    def knows_all() -> bool:
+        replicas = sentinel.call("SENTINEL", "REPLICAS", "main")
+        states = [(replica["role-reported"], replica["master-link-status"]) for replica in replicas]
+        return states == [("slave", "ok")] * 2 and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
+
+    eventually("a sentinel knows the replicas and the other sentinels", knows_all)
 
 
 def wait_for_link(replica: Server) -> None:

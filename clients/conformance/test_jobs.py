@@ -7,10 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from crowd import Call, Crowd
-from scene import LONG, Scene
+from production import Production
+from scene import LONG, Scene, acquire
 from servers import PATIENCE_S, eventually
-from setups import HOST, SLOT, Cluster, Sentinel
-from zones import ClusterZones, Zones
+from setups import SLOT, Cluster, Replicated, Sentinel
+from zones import Zones
 
 READERS = 40
 CLAIMANTS = 4  # at a time
@@ -18,6 +19,9 @@ PLENTY = 1_000_000
 LAST_COUPONS = 2
 # This outlasts the timeouts of all clients.
 OUTAGE_S = 6
+# With FAILOVER's timeouts, a longer outage is a reason for a failover.
+QUICK_RESTART_S = 1
+PAUSED_COMMITS = 8
 
 
 class Campaign:
@@ -92,6 +96,7 @@ def work_through(scene: Scene, fault: Callable[[], None]) -> list[str]:
 
     scene.server.call("SET", "{k}end", 1)
     crowd.finish()
+    faults += [f"the ACL has refused {name}" for name in scene.setup.denials()]
     return faults + [f"a reader has failed: {call.outcome}" for call in readers if call.outcome != "ok"]
 
 
@@ -115,24 +120,54 @@ def test_jobs_in_a_failover(scene: Scene, master: str) -> None:
     assert not work_through(scene, fail_over)
 
 
-@pytest.mark.setups("zones", "cluster-zones")
+@pytest.mark.setups("production", "cluster-production")
+@pytest.mark.load
+def test_jobs_in_a_crash(scene: Scene) -> None:
+    """The timeouts of FAILOVER decide how long the outage lasts. .ci/run names this scenario."""
+    assert isinstance(scene.setup, Production)
+    scene.setup.environment.clear()  # This scenario pays for the system's CAs.
+    assert not work_through(scene, scene.setup.crash)
+
+
+@pytest.mark.setups("zones", "cluster-zones", "production", "cluster-production")
 @pytest.mark.load
 def test_jobs_in_a_planned_failover(scene: Scene) -> None:
     setup = scene.setup
+    assert isinstance(setup, Replicated)
+    delay_s = 0 if isinstance(setup, Production) else OUTAGE_S
 
     def hand_over() -> None:
-        if isinstance(setup, ClusterZones):
+        if isinstance(setup, Sentinel):
+            setup.hand_over(once_paused=lambda: time.sleep(delay_s))
+        else:
             setup.replicas[0].call("CLUSTER", "FAILOVER")
             setup.await_successor()
-        elif isinstance(setup, Sentinel):
-            setup.server.call("CLIENT", "PAUSE", LONG, "WRITE")
-            time.sleep(OUTAGE_S)
-            setup.hand_over()
 
     assert not work_through(scene, hand_over)
 
 
-@pytest.mark.setups("single", "sentinel")
+@pytest.mark.setups("production", "sentinel")
+@pytest.mark.timed
+def test_paused_commits_in_a_planned_failover(scene: Scene) -> None:
+    """The campaign would settle an unconfirmed commit. Here, nothing but the package repeats one."""
+    assert isinstance(scene.setup, Sentinel)
+    worker = scene.worker()
+    acquire(worker)
+
+    def is_paused() -> bool:
+        return any(client["cmd"] == "lock.commit" for client in scene.server.client.client_list())
+
+    def commit() -> None:
+        for _ in range(PAUSED_COMMITS):
+            worker.send("send commit INCR {k}count")
+        eventually("a commit is paused", is_paused)
+
+    scene.setup.hand_over(once_paused=commit)
+    assert [worker.read("sent") for _ in range(PAUSED_COMMITS)] == ["ok"] * PAUSED_COMMITS
+    assert scene.server.call("GET", "{k}count") == str(PAUSED_COMMITS)
+
+
+@pytest.mark.setups("single", "sentinel", "production", "cluster-production")
 @pytest.mark.load
 def test_jobs_in_a_restart(scene: Scene) -> None:
     server = scene.server
@@ -144,14 +179,14 @@ def test_jobs_in_a_restart(scene: Scene) -> None:
 
     def restart() -> None:
         server.kill()
-        time.sleep(OUTAGE_S)
+        time.sleep(QUICK_RESTART_S if isinstance(scene.setup, Production) else OUTAGE_S)
         assert server.start("--appendonly", "yes", "--appendfsync", "always")
 
     eventually("the AOF is complete", has_aof)
     assert not work_through(scene, restart)
 
 
-@pytest.mark.setups("cluster")
+@pytest.mark.setups("cluster", "cluster-production")
 @pytest.mark.load
 def test_jobs_in_a_reshard(scene: Scene) -> None:
     setup = scene.setup
@@ -160,7 +195,7 @@ def test_jobs_in_a_reshard(scene: Scene) -> None:
     def reshard() -> None:
         source, target = setup.server, setup.open_slot()
         while keys := source.call("CLUSTER", "GETKEYSINSLOT", SLOT, 5):
-            source.call("MIGRATE", HOST, target.port, "", 0, 30_000, "KEYS", *keys)
+            setup.migrate(target, keys)
             time.sleep(0.4)
         setup.close_slot(target)
 

@@ -1,4 +1,4 @@
-"""TLS in front of a server, because not every build of a server has it."""
+"""Certificates, and TLS in front of a server, so that another proxy can still read the commands."""
 
 import selectors
 import socket
@@ -22,7 +22,8 @@ def make_certificates(folder: Path) -> None:
         subprocess.run(command, cwd=folder, check=True, capture_output=True)
 
     make("ca", extensions=["basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign"])
-    server = ["subjectAltName=IP:127.0.0.1,DNS:localhost", "extendedKeyUsage=serverAuth"]
+    # The nodes of a cluster also show this certificate when they connect to each other.
+    server = ["subjectAltName=IP:127.0.0.1,DNS:localhost", "extendedKeyUsage=serverAuth,clientAuth"]
     make("server", "-CA", "ca.crt", "-CAkey", "ca.key", extensions=server)
 
 

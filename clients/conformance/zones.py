@@ -3,18 +3,17 @@
 import sys
 from pathlib import Path
 
+from pages import acl_rules
 from processes import Process
-from servers import RESERVED, ROOT, Server, eventually, free_port
-from setups import HOST, Cluster, Sentinel, Single, succeeds, wait_for_link
+from servers import RESERVED, Server, eventually, free_port
+from setups import HOST, Cluster, Replicated, Sentinel, is_master, succeeds, wait_for_link, wait_until_it_knows_all
 
 ZONES = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 CONFIRMED = "redislock.confirm-grants yes"
 
 
-class Zones(Single):
+class Zones(Replicated):
     """What both setups share. No failover begins by itself, so a busy machine causes none."""
-
-    replicas: list[Server]
 
     def open_network(self) -> None:
         self.zones: dict[Server, str] = {}
@@ -61,14 +60,6 @@ class Zones(Single):
         """Lets a master be replaced after it has been silent for this long, as in production."""
         raise NotImplementedError
 
-    def await_successor(self) -> None:
-        old = self.server
-        (self.server,) = eventually("a replica is promoted", lambda: list(filter(is_master, self.replicas)))
-        self.replicas[self.replicas.index(self.server)] = old
-        self.masters[self.masters.index(old)] = self.server
-        eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "{k}probe", "harness", 60_000))
-        self.server.call("LOCK.RELEASE", "{k}probe", "harness")
-
     def heal(self) -> None:
         """Ends the cut, and waits until the old master follows the new one."""
         self.tell_gates("heal")
@@ -99,7 +90,7 @@ class SentinelZones(Zones, Sentinel):
             sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100, "info-period", 1000)
         self.monitor_anew(self.sentinels)
         for sentinel in self.sentinels:
-            self.wait_until_it_knows_all(sentinel)
+            wait_until_it_knows_all(sentinel)
 
     def monitor_anew(self, sentinels: list[Server]) -> None:
         """Points the sentinels to `server`, as an operator would. Their epochs fall to 0."""
@@ -108,14 +99,6 @@ class SentinelZones(Zones, Sentinel):
         for sentinel in sentinels:
             sentinel.call("SENTINEL", "MONITOR", "main", HOST, self.public_port(self.server), 2)
             sentinel.call("SENTINEL", "SET", "main", "down-after-milliseconds", 600_000)
-
-    def wait_until_it_knows_all(self, sentinel: Server) -> None:
-        def knows_all() -> bool:
-            replicas = sentinel.call("SENTINEL", "REPLICAS", "main")
-            states = [(replica["role-reported"], replica["master-link-status"]) for replica in replicas]
-            return states == [("slave", "ok")] * 2 and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
-
-        eventually("a sentinel knows the replicas and the other sentinels", knows_all)
 
     def wait_until_named(self, sentinels: list[Server]) -> None:
         def has_switched(sentinel: Server) -> bool:
@@ -126,10 +109,8 @@ class SentinelZones(Zones, Sentinel):
     def restrict(self) -> None:
         """The sentinels get their user of OPERATIONS.md too, and demand a login."""
         super().restrict()
-        page = (ROOT / "docs/OPERATIONS.md").read_text().splitlines()
-        rules = next(line.split()[2:] for line in page if line.startswith("user finder"))
         for sentinel in self.sentinels:
-            sentinel.call("ACL", "SETUSER", "finder", *rules)
+            sentinel.call("ACL", "SETUSER", "finder", *acl_rules("finder"))
             sentinel.call("SENTINEL", "CONFIG", "SET", "sentinel-pass", "admin")
             sentinel.demand_password("admin")
         self.arguments.update(sentinel_user="finder", sentinel_password="other-secret")
@@ -153,7 +134,7 @@ class SentinelZones(Zones, Sentinel):
         super().heal()
         self.wait_until_named(self.sentinels)
         for sentinel in self.sentinels:
-            self.wait_until_it_knows_all(sentinel)
+            wait_until_it_knows_all(sentinel)
 
 
 class ClusterZones(Zones, Cluster):
@@ -210,10 +191,6 @@ class ClusterZones(Zones, Cluster):
     def allow_election(self, timeout_ms: int) -> None:
         for node in self.started:
             node.call("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
-
-
-def is_master(server: Server) -> bool:
-    return bool(server.call("ROLE")[0] == "master")
 
 
 ZONE_SETUPS = {setup.name: setup for setup in (SentinelZones, ClusterZones)}

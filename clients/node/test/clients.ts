@@ -30,7 +30,9 @@ export async function connect(library: Library, target: Target): Promise<{ clien
   const nodes = [port, ...others].map((port) => ({ host, port }));
   if (library === 'ioredis') {
     const { Cluster, Redis } = await import('ioredis');
-    const place = kind === 'sentinel' ? { sentinels: nodes, name: 'main', sentinelUsername, sentinelPassword } : { host, port };
+    const sentinelTls = ca && { sentinelTLS: { ca }, enableTLSForSentinelMode: true };
+    const sentinels = { sentinels: nodes, name: 'main', sentinelUsername, sentinelPassword, ...sentinelTls };
+    const place = kind === 'sentinel' ? sentinels : { host, port };
     const options = { tls: ca ? { ca } : undefined, ...(timeout && { connectTimeout: timeout, commandTimeout: timeout }) };
     const client =
       kind === 'cluster'
@@ -45,7 +47,7 @@ export async function connect(library: Library, target: Target): Promise<{ clien
   const defaults = { ...limits, ...login, socket: { ...limits.socket, ...socket } };
   const commands = timeout ? { commandOptions: { timeout } } : {};
   const rootNodes = nodes.map((socket) => ({ socket }));
-  const sentinelClientOptions = { ...limits, username: sentinelUsername, password: sentinelPassword };
+  const sentinelClientOptions = { ...defaults, username: sentinelUsername, password: sentinelPassword };
   const sentinels = { sentinelRootNodes: nodes, sentinelClientOptions };
   const client = {
     single: () => createClient({ ...common, ...commands, database: db, socket: { host, port, ...socket } }),

@@ -74,8 +74,7 @@ def connect(library: Any) -> Any:
         options.update(username=arguments["user"], password=arguments["password"])
     if arguments["setup"] == "sentinel":
         login = {"username": arguments.get("sentinel_user"), "password": arguments.get("sentinel_password")}
-        timeouts = {name: value for name, value in options.items() if name.startswith("socket_")}
-        return library.Sentinel(nodes, sentinel_kwargs={**login, **timeouts}, **options).master_for("main")
+        return library.Sentinel(nodes, sentinel_kwargs={**options, **login}, **options).master_for("main")
     if arguments["setup"] == "cluster":
         seeds = [library.cluster.ClusterNode(*node) for node in nodes]
         try:

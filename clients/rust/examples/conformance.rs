@@ -4,6 +4,7 @@ use redis::Cmd;
 use redis::sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType};
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
 use std::time::{Duration, UNIX_EPOCH};
+use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
@@ -145,7 +146,7 @@ async fn claim(hold: &Hold, user: &str) -> Result<bool, Error> {
     if hold.guard::<i64>(&Cmd::get("{k}stock")).await? <= 0 {
         return Ok(false);
     }
-    let commands = [Cmd::decr("{k}stock", 1), Cmd::hincr("{k}winners", user, 1)];
+    let commands = [redis::cmd("DECR").arg("{k}stock").clone(), Cmd::hincr("{k}winners", user, 1)];
     hold.commit::<()>(&commands, None).await?;
     Ok(true)
 }
@@ -283,9 +284,10 @@ fn client(arguments: &str) -> Result<Client, Failure> {
         Vec::from_iter(ports.clone().map(|port| format!("redis://{login}127.0.0.1:{port}")))
     };
     let mut urls = urls_with("user", "password");
+    let sentinels = urls_with("sentinel_user", "sentinel_password");
     let client = match (value(arguments, "setup"), value(arguments, "tls")) {
-        (Some("sentinel"), _) => {
-            let sentinels = urls_with("sentinel_user", "sentinel_password");
+        (_, Some(_)) => client_with_tls(arguments, &urls, &sentinels)?,
+        (Some("sentinel"), None) => {
             let login = redis_lock_client::parse_url(&urls[0])?.redis_settings().clone();
             let nodes = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
             let master = SentinelServerType::Master;
@@ -293,8 +295,7 @@ fn client(arguments: &str) -> Result<Client, Failure> {
             let client = SentinelClient::build(sentinels.clone(), name, Some(nodes), master)?;
             Client::sentinel_at(client, sentinels)?
         }
-        (Some("cluster"), _) => Client::cluster(urls)?,
-        (_, Some(authority)) => open_with_tls(&urls[0], authority)?,
+        (Some("cluster"), None) => Client::cluster(urls)?,
         (_, None) => Client::open(urls.remove(0))?,
     };
     Ok(match number(arguments, "connect_timeout") {
@@ -304,28 +305,63 @@ fn client(arguments: &str) -> Result<Client, Failure> {
 }
 
 #[cfg(feature = "tls")]
-fn open_with_tls(url: &str, authority: &str) -> Result<Client, Failure> {
-    let url = url.replace("redis://", "rediss://");
+fn client_with_tls(
+    arguments: &str,
+    urls: &[String],
+    sentinels: &[String],
+) -> Result<Client, Failure> {
+    use redis::sentinel::SentinelClientBuilder;
+
+    let given = |name| value(arguments, name).ok_or(format!("no {name}"));
     // This opens no connection, but chooses the cryptography.
-    Client::open(url.as_str())?;
-    let root_cert = Some(std::fs::read(authority)?);
+    Client::open("rediss://127.0.0.1")?;
+    let root_cert = Some(std::fs::read(given("tls")?)?);
     let certificates = redis::TlsCertificates { client_tls: None, root_cert };
-    let redis = redis::Client::build_with_tls(url, certificates)?;
-    Ok(Client::open(redis.get_connection_info().clone())?)
+    let secure = |url: &String| {
+        let url = url.replace("redis://", "rediss://");
+        let client = redis::Client::build_with_tls(url, certificates.clone());
+        client.map(|client| client.get_connection_info().clone())
+    };
+    Ok(match given("setup")? {
+        "sentinel" => {
+            let sentinels = sentinels.iter().map(secure).collect::<Result<Vec<_>, _>>()?;
+            let addresses = sentinels.iter().map(|sentinel| sentinel.addr().clone());
+            let client = SentinelClientBuilder::new(addresses, "main", SentinelServerType::Master)?
+                .set_client_to_sentinel_tls_mode(redis::TlsMode::Secure)
+                .set_client_to_sentinel_certificates(certificates.clone())
+                .set_client_to_sentinel_username(given("sentinel_user")?)
+                .set_client_to_sentinel_password(given("sentinel_password")?)
+                .set_client_to_redis_tls_mode(redis::TlsMode::Secure)
+                .set_client_to_redis_certificates(certificates.clone())
+                .set_client_to_redis_username(given("user")?)
+                .set_client_to_redis_password(given("password")?)
+                .build()?;
+            Client::sentinel_at(client, sentinels)?
+        }
+        "cluster" => Client::cluster(urls.iter().map(secure).collect::<Result<Vec<_>, _>>()?)?,
+        _ => Client::open(secure(&urls[0])?)?,
+    })
 }
 
 #[cfg(not(feature = "tls"))]
-fn open_with_tls(_: &str, _: &str) -> Result<Client, Failure> {
+fn client_with_tls(_: &str, _: &[String], _: &[String]) -> Result<Client, Failure> {
     Err("build the worker with the feature tls".into())
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Failure> {
+fn main() -> Result<(), Failure> {
     log::set_logger(&Stderr).map_err(|error| error.to_string())?;
     log::set_max_level(log::LevelFilter::Warn);
     let arguments = std::env::args().collect::<Vec<_>>().join(" ");
-    let locks = client(&arguments)?;
-    let lock = with_options(locks.locks(keys(&arguments)), &arguments);
+    let mut runtime = match value(&arguments, "one_thread") {
+        Some(_) => Builder::new_current_thread(),
+        None => Builder::new_multi_thread(),
+    };
+    runtime.enable_all().build()?.block_on(obey(&arguments))
+}
+
+async fn obey(arguments: &str) -> Result<(), Failure> {
+    let locks = client(arguments)?;
+    let lock = with_options(locks.locks(keys(arguments)), arguments);
     let (by_hand, lines) = unbounded_channel();
     tokio::spawn(lock_by_hand(locks.clone(), lines));
     let (sender, mut input) = unbounded_channel();

@@ -18,6 +18,7 @@ class ProcessTest extends Scene {
         Process process = new ProcessBuilder(
                         home + "/bin/java",
                         "-XX:TieredStopAtLevel=1",
+                        "-XX:ActiveProcessorCount=8",
                         "-Djdk.tracePinnedThreads=short",
                         "-Djdk.virtualThreadScheduler.parallelism=1",
                         "-Djdk.virtualThreadScheduler.maxPoolSize=1",
