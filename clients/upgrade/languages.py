@@ -126,7 +126,7 @@ def rust_options(job: Job) -> list[str]:
 
     Cargo would compile the package again for each release, or confuse the release's crates with today's.
     """
-    build = "cargo build -q --locked -p redis-lock-client --all-features --example worker"
+    build = "scripts/cargo-on redis-lock-client build -q --example worker"
     job.run(ROOT, "sh", "-c", f'{build} --message-format json-render-diagnostics >"$0"', job.folder / "build.json")
     options = ["--edition=2024", f"--out-dir={job.folder}", f"-L{job.folder}", f"-Ldependency={ROOT}/target/debug/deps"]
     for message in map(json.loads, (job.folder / "build.json").read_text().splitlines()):

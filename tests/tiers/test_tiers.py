@@ -58,6 +58,15 @@ def test_the_load_test_has_crowds_zones_a_storm_and_many_locks() -> None:
     assert expected <= collect(LOAD="1")
 
 
+def test_a_merge_has_one_job_in_production_and_the_load_test_has_all() -> None:
+    choice = dict(re.findall(r"\b(SCENARIOS|SETUPS)=(\S+)", (ROOT / ".ci/run").read_text()))
+    assert collect(TIER="merge", **choice) == {"test_jobs_in_a_crash[production-first]"}
+    for fault in "crash", "restart", "planned_failover":
+        for setup in "production", "cluster-production":
+            assert f"test_jobs_in_a_{fault}[{setup}-first]" in collect(LOAD="1")
+    assert "test_jobs_in_a_reshard[cluster-production-first]" in collect(LOAD="1")
+
+
 def test_a_release_has_all_runs_of_the_other_tiers_on_each_server() -> None:
     release = collect(TIER="release") | collect(TIER="release", LOAD="1")
     assert collect(TIER="merge") | collect() | collect(LOAD="1") <= release
