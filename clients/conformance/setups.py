@@ -233,8 +233,11 @@ class Sentinel(Replicated):
         (self.server,) = self.masters
         self.wait_until_ready()
 
-    def hand_over(self, once_paused: Callable[[], None] = lambda: None) -> None:
-        """Takes the steps of FAILOVER's script, with more patience. The old master becomes a replica."""
+    def hand_over(self, once_paused: Callable[[], None] = lambda: None, lag_s: float = 0) -> None:
+        """Takes the steps of FAILOVER's script, with more patience. The old master becomes a replica.
+
+        The script needs `lag_s` to react when the sentinel names the new master.
+        """
         old = self.server
 
         def are_level() -> bool:
@@ -254,9 +257,10 @@ class Sentinel(Replicated):
         self.masters = eventually("the sentinel names a replica", named)
         (self.server,) = self.masters
         self.replicas[self.replicas.index(self.server)] = old
+        time.sleep(lag_s)
         old.call("REPLICAOF", HOST, self.public_port(self.server))
         for client in old.client.client_list("normal"):
-            if not client["cmd"].startswith("lock."):
+            if "b" in client["flags"] and not client["cmd"].startswith("lock."):
                 old.call("CLIENT", "KILL", "ID", client["id"])
         old.call("CLIENT", "UNPAUSE")
         for kind in "normal", "pubsub":

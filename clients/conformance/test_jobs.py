@@ -22,6 +22,8 @@ OUTAGE_S = 6
 # With FAILOVER's timeouts, a longer outage is a reason for a failover.
 QUICK_RESTART_S = 1
 PAUSED_COMMITS = 8
+# A package looks for the master twice a second, so it learns of the new one before the script reacts.
+SCRIPT_LAG_S = 0.6
 
 
 class Campaign:
@@ -162,7 +164,7 @@ def test_paused_commits_in_a_planned_failover(scene: Scene) -> None:
             worker.send("send commit INCR {k}count")
         eventually("a commit is paused", is_paused)
 
-    scene.setup.hand_over(once_paused=commit)
+    scene.setup.hand_over(once_paused=commit, lag_s=SCRIPT_LAG_S)
     assert [worker.read("sent") for _ in range(PAUSED_COMMITS)] == ["ok"] * PAUSED_COMMITS
     assert scene.server.call("GET", "{k}count") == str(PAUSED_COMMITS)
 
