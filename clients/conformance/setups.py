@@ -1,6 +1,7 @@
 """The four kinds of servers on which most scenarios run. zones.py and production.py have more."""
 
 import sys
+import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
