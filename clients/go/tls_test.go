@@ -10,6 +10,7 @@ import (
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
 )
 
 // tlsPoolSize is more than the tries of any command.
@@ -192,5 +193,27 @@ func TestOnlyWritesWithTLSCostAPing(t *testing.T) {
 		if got := s.calls(t, "ping"); got != want {
 			t.Errorf("%d PINGs instead of %d", got, want)
 		}
+	}
+}
+
+// defaultUser is a StreamingCredentialsProvider.
+type defaultUser struct{}
+
+func (defaultUser) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
+	return auth.NewBasicCredentials("default", "any"), func() error { return nil }, nil
+}
+
+func TestWithTLSASweepCanLogInWithStreamingCredentials(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	options := &redis.Options{StreamingCredentialsProvider: defaultUser{}, MinIdleConns: 3}
+	options.Addr, options.TLSConfig = serveTLS(t, s)
+	client := closing(t, redis.NewClient(options))
+	logger, _ := logFile(t)
+	locks := closing(t, redislock.New(client, logger))
+	for range 4 {
+		check(t, locks.Do(t.Context(), "key", nothing))
+		eventually(t, "the pool has its idle connections", func() bool { return client.PoolStats().IdleConns >= 3 })
+		check(t, s.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
 	}
 }
