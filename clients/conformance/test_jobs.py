@@ -22,7 +22,7 @@ OUTAGE_S = 6
 # With FAILOVER's timeouts, a longer outage is a reason for a failover.
 QUICK_RESTART_S = 1
 PAUSED_COMMITS = 8
-# A package looks for the master twice a second, so it learns of the new one before the script reacts.
+# A package looks for the master each second. So with one of two offsets, it finds the new one during this time.
 SCRIPT_LAG_S = 0.6
 
 
@@ -149,12 +149,14 @@ def test_jobs_in_a_planned_failover(scene: Scene) -> None:
 
 
 @pytest.mark.setups("production", "sentinel")
+@pytest.mark.parametrize("offset_s", [0, 0.5])
 @pytest.mark.timed
-def test_paused_commits_in_a_planned_failover(scene: Scene) -> None:
+def test_paused_commits_in_a_planned_failover(scene: Scene, offset_s: float) -> None:
     """The campaign would settle an unconfirmed commit. Here, nothing but the package repeats one."""
     assert isinstance(scene.setup, Sentinel)
     worker = scene.worker()
     acquire(worker)
+    time.sleep(offset_s)
 
     def is_paused() -> bool:
         return any(client["cmd"] == "lock.commit" for client in scene.server.client.client_list())
