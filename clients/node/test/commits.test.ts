@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { HaltedError, Locks, LostError, MemoryLocks, UnconfirmedError, type Write } from 'redis-lock-client';
+import { HaltedError, type Hold, Locks, LostError, MemoryLocks, UnconfirmedError, type Write } from 'redis-lock-client';
 import { host } from './clients';
-import { aborted, eventually, LONG, suite, times } from './scene';
+import { aborted, eventually, LONG, type Scene, suite, times } from './scene';
 
 const BINARY = Buffer.from([0xff, 0, 13, 10]);
 /** The key `k` is in this slot. */
@@ -257,3 +257,43 @@ suite('commits, with one client', {
     assert.deepEqual(locks.writes, [['INCR', 'a'], ['GET', 'b'], ['LPOP', 'a'], ['TTL', 'a'], ['TTL', 'b']]);
   },
 }, ['ioredis']);
+
+/** Returns when the package has left a paused master, which holds back what `send` has sent. */
+async function replaceMaster<T>(scene: Scene, send: (hold: Hold, locks: Locks) => Promise<T>) {
+  const [old, successor] = [await scene.server(), await scene.server()];
+  const sentinel = await scene.bareServer(`sentinel monitor main ${host} ${old.port} 2`);
+  const locks = await scene.locks({ kind: 'sentinel', port: sentinel.port }, { ttl: LONG });
+  const hold = await locks.acquire('k');
+  await successor.redis.restore('k', LONG, await old.redis.dumpBuffer('k'));
+  const isSubscribed = async () => (await old.redis.pubsub('CHANNELS', '*grants*')).length > 0;
+  await eventually('the package listens', isSubscribed);
+  await old.redis.call('CLIENT', 'PAUSE', LONG, 'WRITE');
+  const outcome = send(hold, locks).catch((error: unknown) => error);
+  await eventually('a write is paused', async () => (await old.redis.info('clients')).includes('blocked_clients:1'));
+  await Promise.all([
+    sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
+    sentinel.redis.call('SENTINEL', 'MONITOR', 'main', host, successor.port, 2),
+  ]);
+  await eventually('the package has left', async () => !(await isSubscribed()));
+  return { old: old.redis, successor, hold, outcome };
+}
+
+suite('a replaced master', {
+  async 'its refused guards are repeated in order'(scene) {
+    const send = (hold: Hold) => Promise.all([hold.guard('INCR', 'n'), hold.guard('GET', 'n'), hold.guard('INCR', 'n')]);
+    const { old, successor, hold, outcome } = await replaceMaster(scene, send);
+    const later = hold.guard('INCR', 'n');
+    await Promise.all([old.replicaof(host, successor.port), old.call('CLIENT', 'UNPAUSE')]);
+    assert.deepEqual([await outcome, await later], [[1, '1', 2], 3]);
+  },
+
+  async 'its success, halt or silence leaves a commit unconfirmed'(scene) {
+    for (const reply of ['success', 'halt', 'silence']) {
+      const commands: Write[] = [['SET', 'n', reply === 'halt' ? 'text' : 0], ['INCR', 'n']];
+      const { old, successor, outcome } = await replaceMaster(scene, ({ token }, locks) => locks.commit('k', token, commands));
+      if (reply !== 'silence') await old.call('CLIENT', 'UNPAUSE');
+      assert.match(String(await outcome), /^UnconfirmedError: .*the connection has closed/, reply);
+      assert.equal(await successor.redis.exists('n'), 0);
+    }
+  },
+});
