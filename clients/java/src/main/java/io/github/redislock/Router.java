@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.lettuce.core.RedisCommandExecutionException;
 import io.lettuce.core.cluster.SlotHash;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -35,6 +36,9 @@ final class Router {
     final Driver driver;
     private final Topology topology;
     private final Map<String, Master> masters = new HashMap<>();
+    /** The masters that were left, but may still have connections that `close` must end. */
+    private final List<Master> formerMasters = new ArrayList<>();
+
     private final Blockers.Quota quota = new Blockers.Quota();
 
     /** Whether the address has proved to be right. A failed connection is then an outage, and worth a wait. */
@@ -133,7 +137,9 @@ final class Router {
     /** The sentinels name another master. A grant that is still on its way from the former master must not be used. */
     void leaveMasters() {
         hasReached |= !masters.isEmpty();
-        for (Master master : masters.values()) master.close(Reply.failure("the sentinels name another master"));
+        for (Master master : masters.values()) master.leave(Reply.failure("the sentinels name another master"));
+        formerMasters.addAll(masters.values());
+        formerMasters.removeIf(master -> !master.hasConnections());
         masters.clear();
         for (Listeners.Listener listener : listeners.all()) {
             if (listener.request().hasMaster()) listener.wake();
@@ -147,6 +153,7 @@ final class Router {
             isClosed = true;
             topology.close();
             for (Master master : masters.values()) master.close(Reply.failure(CLOSED));
+            for (Master master : formerMasters) master.close(Reply.failure(CLOSED));
             done.complete(true);
         });
         Loop.await(done, Request.MAX_RELEASE_WAIT_MS);

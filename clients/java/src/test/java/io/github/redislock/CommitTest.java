@@ -38,6 +38,32 @@ class CommitTest extends Scene {
     }
 
     @Test
+    void theLateSuccessOfAReplacedMasterIsUnconfirmed() throws Exception {
+        replaceMasterDuringCommit(() -> server.call("CLIENT", "UNPAUSE"));
+    }
+
+    @Test
+    void theSilenceOfAReplacedMasterIsUnconfirmed() throws Exception {
+        replaceMasterDuringCommit(() -> {});
+    }
+
+    private void replaceMasterDuringCommit(Runnable afterwards) throws Exception {
+        Hold hold = locks.acquire("k", LONG);
+        server.call("CLIENT", "PAUSE", 60_000, "WRITE");
+        var commit = new Task<>(() -> assertThrows(UnconfirmedException.class, () -> hold.commit(INCREMENT)));
+        Server.eventually("the commit is paused", this::hasConnectionOfCommit);
+        Router router = hold.lease.request.router;
+        CompletableFuture.runAsync(router::leaveMasters, router.loop::run).get();
+        afterwards.run();
+        assertTrue(commit.get().getMessage().contains("the sentinels name another master"));
+        Server.eventually("the connection has closed", () -> !hasConnectionOfCommit());
+    }
+
+    private boolean hasConnectionOfCommit() {
+        return server.redis().clientList().contains("cmd=lock.commit");
+    }
+
+    @Test
     void badCommandsRunNothing() throws Exception {
         try (Hold hold = locks.acquire("k", LONG)) {
             assertThrows(IllegalArgumentException.class, hold::commit);
