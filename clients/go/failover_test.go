@@ -115,6 +115,32 @@ func TestNewFailoverGuardsOnTheNewMasterWithoutALockOfItsOwn(t *testing.T) {
 	}
 }
 
+func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	old, next := startServer(t), startServer(t)
+	sentinel := startSentinel(t, old)
+	options := failoverTo(sentinel)
+	options.ReadTimeout = time.Minute
+	locks := closing(t, redislock.NewFailover(options))
+	token, err := old.Do(ctx, "LOCK.ACQUIRE", "key", "other", 600_000).Int64()
+	check(t, err)
+	check(t, old.Do(ctx, "CLIENT", "PAUSE", 60_000, "WRITE").Err())
+	result := make(chan error, 1)
+	go func() {
+		_, err := locks.Commit(ctx, "key", token, [][]any{{"INCR", "count"}})
+		result <- err
+	}()
+	eventually(t, "the commit is paused", func() bool {
+		return strings.Contains(old.ClientList(ctx).Val(), "cmd=lock.commit")
+	})
+	announce(t, sentinel, next)
+	time.Sleep(time.Second) // A reply of the sentinels counts for this long.
+	check(t, locks.Do(ctx, "other", nothing))
+	check(t, old.ClientUnpause(ctx).Err())
+	expect(t, <-result, redislock.ErrUnconfirmed)
+}
+
 // The listed sentinel names the old master, as in a zone that is cut off.
 func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	t.Parallel()
