@@ -138,7 +138,9 @@ func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
 	time.Sleep(time.Second) // A reply of the sentinels counts for this long.
 	check(t, locks.Do(ctx, "other", nothing))
 	check(t, old.ClientUnpause(ctx).Err())
-	expect(t, <-result, redislock.ErrUnconfirmed)
+	if err := <-result; !errors.Is(err, redislock.ErrUnconfirmed) {
+		t.Errorf("the outcome is %v", err)
+	}
 }
 
 // The listed sentinel names the old master, as in a zone that is cut off.
