@@ -406,11 +406,21 @@ func TestExtendCanAcquireAnExpiredLock(t *testing.T) {
 	unlock(t, m)
 }
 
+// lockOnAll also waits for the slowest server, because Lock returns as soon as a majority has granted the lock.
+func lockOnAll(t *testing.T, servers []*server, m *redsync.Mutex) *redsync.Mutex {
+	t.Helper()
+	lock(t, m)
+	for _, s := range servers {
+		waitFor(t, s, m.Value())
+	}
+	return m
+}
+
 func TestAMajorityOfTheServersIsEnough(t *testing.T) {
 	t.Parallel()
 	servers, rs := start(t, 3)
 	lease := redsync.WithExpiry(30 * time.Second) // The package gives each server 1.5 s.
-	first := lock(t, rs.NewMutex("key", lease))
+	first := lockOnAll(t, servers, rs.NewMutex("key", lease))
 	// Make the fencing token on the first server much larger than on the other two servers.
 	ahead := first.Token() + 600_000*4096
 	check(t, servers[0].Do(t.Context(), "LOCK.EXTEND", "key", first.Value(), 8000, "RAISE", ahead).Err())
@@ -451,7 +461,7 @@ func TestLockNeedsOneRequestToEachServer(t *testing.T) {
 		check(t, s.ConfigResetStat(t.Context()).Err())
 	}
 	for range 5 {
-		unlock(t, lock(t, rs.NewMutex("key", patient)))
+		unlock(t, lockOnAll(t, servers, rs.NewMutex("key", patient)))
 	}
 	for _, s := range servers {
 		calls := s.Info(t.Context(), "commandstats").Val()
