@@ -4,10 +4,12 @@ use super::support::config::binary;
 use super::support::sentinel::{MASTER, master_of, wait_until_all_known};
 use super::support::server::free_port;
 use super::support::{Config, Sentinel, Server, catch_up, now, replica_of};
-use super::{KEY, SECOND, WAIT, expect_extension, expect_waiters, release, until};
+use super::{KEY, LONG, SECOND, WAIT, expect_extension, expect_waiters, kind_of, release, until};
+use redis::Cmd;
 use redis::sentinel::{SentinelClient, SentinelServerType};
-use redis_lock_client::Client;
+use redis_lock_client::{Client, ErrorKind};
 use std::net::TcpListener;
+use tokio::time::timeout;
 
 struct Deployment {
     master: Server,
@@ -84,4 +86,50 @@ async fn a_sentinel_that_hangs_delays_all_locks_only_once() {
         drop(task.await.expect("no panic").expect("a free lock"));
     }
     assert!(start.elapsed() < SECOND * 15, "{:?}", start.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_success_of_a_replaced_master_leaves_a_commit_unconfirmed() {
+    let servers = Deployment::start();
+    let mut master = servers.master.client();
+    let mut replica = servers.replica.client();
+    let lock = servers.client(servers.sentinel.port()).lock(KEY).ttl(LONG).wait(WAIT);
+    let hold = lock.acquire().await.expect("a free lock");
+    catch_up(&mut master, &mut replica);
+    master.say("CLIENT PAUSE 60000 WRITE");
+
+    let commands = [Cmd::incr("count", 1)];
+    let mut commit = std::pin::pin!(hold.commit::<()>(&commands, None));
+    let start = now();
+    let mut keep_waiting = async |time| {
+        assert!(start.elapsed() < WAIT);
+        timeout(time, &mut commit).await.ok()
+    };
+    while master.info("blocked_clients") == "0" {
+        assert!(keep_waiting(SECOND / 50).await.is_none());
+    }
+    // Only a commit that has met silence looks for another master.
+    for _ in 0..30 {
+        assert!(keep_waiting(SECOND / 10).await.is_none());
+    }
+
+    // After a real failover, the sentinel would soon make the old master refuse the commit.
+    let end = now() + hold.time_left();
+    replica.say("REPLICAOF NO ONE");
+    let mut sentinel = servers.sentinel.client();
+    sentinel.say(&format!("SENTINEL REMOVE {MASTER}"));
+    sentinel.say(&format!("SENTINEL MONITOR {MASTER} 127.0.0.1 {} 1", servers.replica.port()));
+    while now() + hold.time_left() < end + SECOND / 2 {
+        assert!(keep_waiting(SECOND / 50).await.is_none());
+    }
+
+    // The commit notices the new master's extension in this time. After a stall, it has given up.
+    let early = keep_waiting(SECOND / 3).await;
+    master.say("CLIENT UNPAUSE");
+    let result = match early {
+        Some(result) => result,
+        None => commit.await,
+    };
+    assert_eq!(kind_of(result), Some(ErrorKind::Unconfirmed));
+    assert!(!replica.exists("count"));
 }
