@@ -143,6 +143,45 @@ func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
 	}
 }
 
+// Close waits only briefly for the work, and a busy machine can miss that time. So one of three rounds is enough.
+func TestCloseReleasesALockWhoseCommitAwaitsAReplacedMaster(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	for range 3 {
+		old, next := startServer(t), startServer(t)
+		sentinel := startSentinel(t, old)
+		options := failoverTo(sentinel)
+		options.ReadTimeout = time.Minute
+		locks := closing(t, redislock.NewFailover(options))
+		result := make(chan error, 1)
+		go func() {
+			result <- locks.Do(ctx, "key", func(ctx context.Context, token int64) error {
+				copied := next.Restore(ctx, "key", time.Minute, old.Dump(ctx, "key").Val())
+				paused := old.Do(ctx, "CLIENT", "PAUSE", 60_000, "WRITE")
+				if err := errors.Join(copied.Err(), paused.Err()); err != nil {
+					return err
+				}
+				_, err := locks.Commit(ctx, "key", token, [][]any{{"INCR", "count"}})
+				return err
+			})
+		}()
+		eventually(t, "the commit is paused", func() bool {
+			return strings.Contains(old.ClientList(ctx).Val(), "cmd=lock.commit")
+		})
+		announce(t, sentinel, next)
+		eventually(t, "the package has moved", func() bool { return strings.Contains(next.ClientList(ctx).Val(), "cmd=lock.") })
+		check(t, locks.Close())
+		isReleased := next.Exists(ctx, "key").Val() == 0
+		if err := <-result; !errors.Is(err, redislock.ErrUnconfirmed) {
+			t.Fatal(err)
+		}
+		if isReleased {
+			return
+		}
+	}
+	t.Error("Close has left the lock on the new master")
+}
+
 // The listed sentinel names the old master, as in a zone that is cut off.
 func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	t.Parallel()

@@ -45,6 +45,7 @@ final class Router {
     private boolean hasReached;
 
     private boolean hasReplied;
+    private boolean isClosing;
     private boolean isClosed;
 
     Router(Driver driver) {
@@ -141,9 +142,16 @@ final class Router {
         formerMasters.addAll(masters.values());
         formerMasters.removeIf(master -> !master.hasConnections());
         masters.clear();
+        if (isClosing) stopAwaitingRefusals();
         for (Listeners.Listener listener : listeners.all()) {
             if (listener.request().hasMaster()) listener.wake();
         }
+    }
+
+    /** No write is repeated from now on, so no release needs to wait for a former master's refusal. */
+    void stopAwaitingRefusals() {
+        isClosing = true;
+        for (Master master : formerMasters) master.close(Reply.failure(CLOSED));
     }
 
     /** Blocks until the connections have closed, so it must not run in the loop. */

@@ -47,6 +47,18 @@ class CommitTest extends Scene {
         replaceMasterDuringCommit(() -> {});
     }
 
+    /** The holder could not release its lock in time otherwise. */
+    @Test
+    void closeAwaitsNoRefusalOfAReplacedMaster() throws Exception {
+        Hold other = locks.acquire("other", LONG);
+        replaceMasterDuringCommit(() -> {
+            new Thread(locks::close).start();
+            Server.eventually("close has begun", () -> !other.isHeld());
+            server.call("CONFIG", "SET", "min-replicas-to-write", 1);
+            server.call("CLIENT", "UNPAUSE");
+        });
+    }
+
     private void replaceMasterDuringCommit(Runnable afterwards) throws Exception {
         Hold hold = locks.acquire("k", LONG);
         server.call("CLIENT", "PAUSE", 60_000, "WRITE");
