@@ -96,6 +96,9 @@ async fn a_late_success_of_a_replaced_master_leaves_a_commit_unconfirmed() {
     let lock = servers.client(servers.sentinel.port()).lock(KEY).ttl(LONG).wait(WAIT);
     let hold = lock.acquire().await.expect("a free lock");
     catch_up(&mut master, &mut replica);
+    // After a real failover, the sentinel would soon make the old master refuse the commit.
+    let mut sentinel = servers.sentinel.client();
+    sentinel.say(&format!("SENTINEL SET {MASTER} down-after-milliseconds 600000"));
     master.say("CLIENT PAUSE 60000 WRITE");
 
     let commands = [Cmd::incr("count", 1)];
@@ -113,15 +116,11 @@ async fn a_late_success_of_a_replaced_master_leaves_a_commit_unconfirmed() {
         assert!(keep_waiting(SECOND / 10).await.is_none());
     }
 
-    // After a real failover, the sentinel would soon make the old master refuse the commit.
     let end = now() + hold.time_left();
     replica.say("REPLICAOF NO ONE");
-    let mut sentinel = servers.sentinel.client();
     sentinel.say(&format!("SENTINEL REMOVE {MASTER}"));
     sentinel.say(&format!("SENTINEL MONITOR {MASTER} 127.0.0.1 {} 1", servers.replica.port()));
-    while now() + hold.time_left() < end + SECOND / 2 {
-        assert!(keep_waiting(SECOND / 50).await.is_none());
-    }
+    until("the new master extends the lease", || now() + hold.time_left() > end + SECOND);
 
     // The commit notices the new master's extension in this time. After a stall, it has given up.
     let early = keep_waiting(SECOND / 3).await;
