@@ -269,7 +269,9 @@ async function replaceMaster<T>(scene: Scene, send: (hold: Hold, locks: Locks) =
   await eventually('the package listens', isSubscribed);
   await old.redis.call('CLIENT', 'PAUSE', LONG, 'WRITE');
   const outcome = send(hold, locks).catch((error: unknown) => error);
-  await eventually('a write is paused', async () => (await old.redis.info('clients')).includes('blocked_clients:1'));
+  // The pause also blocks the sentinel's PUBLISH, so the number of blocked clients proves nothing.
+  const isPaused = async () => /cmd=lock\.(commit|guard)/i.test(String(await old.redis.client('LIST')));
+  await eventually('a write is paused', isPaused);
   await Promise.all([
     sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
     sentinel.redis.call('SENTINEL', 'MONITOR', 'main', host, successor.port, 2),
