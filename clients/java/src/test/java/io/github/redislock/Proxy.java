@@ -15,7 +15,7 @@ import org.jspecify.annotations.NullUnmarked;
 
 /** Stands between the package and a server, and loses what a test chooses. */
 @NullUnmarked
-final class Proxy implements AutoCloseable {
+public final class Proxy implements AutoCloseable {
     /** The next command with this text reaches the server, and the connection closes in place of its reply. */
     final AtomicReference<String> losesReplyTo = new AtomicReference<>();
 
@@ -23,7 +23,7 @@ final class Proxy implements AutoCloseable {
     final AtomicReference<String> fallsSilentAt = new AtomicReference<>();
 
     /** The next command with this text, and all behind it, reach the server 1.5 s late. */
-    final AtomicReference<String> delays = new AtomicReference<>();
+    public final AtomicReference<String> delays = new AtomicReference<>();
 
     /** Each new connection forwards nothing for this long. */
     volatile int openingMs;
@@ -39,13 +39,13 @@ final class Proxy implements AutoCloseable {
         void run() throws IOException;
     }
 
-    Proxy(int port) throws IOException {
+    public Proxy(int port) throws IOException {
         start(() -> {
             while (true) connect(listener.accept(), new Socket(InetAddress.getLoopbackAddress(), port));
         });
     }
 
-    String uri() {
+    public String uri() {
         return "redis://127.0.0.1:" + listener.getLocalPort();
     }
 

@@ -10,6 +10,7 @@ import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
+import org.redisson.client.RedisTimeoutException;
 
 /**
  * Handles the calls of RLock and RFencedLock with two locks: first ours, and then that of Redisson. So a holder
@@ -33,6 +34,12 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
      * lock.
      */
     private static final long TURN_MS = 2000;
+
+    /**
+     * Redisson's tryLockAndGetToken throws this if the wait ends while it subscribes, whereas its tryLock returns
+     * false. Redisson subscribes only after a refusal. The wait for our lock can leave it just a few milliseconds.
+     */
+    private static final String SLOW_SUBSCRIPTION = "Unable to acquire subscription lock";
 
     @Override
     public @Nullable Object call(Method method, Object[] arguments) throws Throwable {
@@ -185,6 +192,9 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
                     return ((RFencedLock) theirs).tryLockAndGetToken(wait, lease, MILLISECONDS);
                 }
                 return theirs.tryLock(wait, lease, MILLISECONDS) ? true : null;
+            } catch (RedisTimeoutException e) {
+                if (String.valueOf(e.getMessage()).startsWith(SLOW_SUBSCRIPTION)) return null;
+                throw e;
             } catch (InterruptedException e) {
                 if (isInterruptible()) throw e;
                 defersInterrupt = true;

@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.Locks;
+import io.github.redislock.Proxy;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
 import java.util.ArrayList;
@@ -32,6 +33,7 @@ import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
+import org.redisson.config.Config;
 
 /** Has one client for each stage of a service that moves from Redisson. It also runs with the oldest Redisson. */
 @SuppressWarnings("LockNotBeforeTry") // Each test frees its locks.
@@ -105,6 +107,27 @@ class RolloutTest {
             assertNull(lock.tryLockAndGetToken(10, MILLISECONDS));
             rival.unlock();
             expectFree();
+        }
+    }
+
+    @Test
+    void aWaitThatEndsWhileRedissonSubscribesGivesNoToken() throws Exception {
+        try (var proxy = new Proxy(SERVER.port)) {
+            Config config = RedissonLocksTest.configOf(SERVER);
+            config.useSingleServer().setAddress(proxy.uri());
+            RedissonClient slow = RedissonLocks.wrap(Redisson.create(config), Locks.connect(SERVER.uri()), Stage.BOTH);
+            try {
+                OLD.getLock("k").lock();
+                proxy.delays.set("SUBSCRIBE");
+                // On a busy machine, a wait can end before the subscription begins.
+                eventually("Redisson has subscribed", () -> {
+                    assertNull(slow.getFencedLock("k").tryLockAndGetToken(300, MILLISECONDS));
+                    return proxy.delays.get() == null;
+                });
+            } finally {
+                OLD.getLock("k").unlock();
+                slow.shutdown();
+            }
         }
     }
 
