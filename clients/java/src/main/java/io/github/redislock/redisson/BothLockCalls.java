@@ -193,7 +193,8 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
                 }
                 return theirs.tryLock(wait, lease, MILLISECONDS) ? true : null;
             } catch (RedisTimeoutException e) {
-                if (String.valueOf(e.getMessage()).startsWith(SLOW_SUBSCRIPTION)) return null;
+                // If a whole turn was too short, Redisson's pool may be full, and the caller must hear of that.
+                if (wait < TURN_MS && String.valueOf(e.getMessage()).startsWith(SLOW_SUBSCRIPTION)) return null;
                 throw e;
             } catch (InterruptedException e) {
                 if (isInterruptible()) throw e;

@@ -33,6 +33,7 @@ import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
+import org.redisson.client.RedisTimeoutException;
 import org.redisson.config.Config;
 
 /** Has one client for each stage of a service that moves from Redisson. It also runs with the oldest Redisson. */
@@ -128,6 +129,22 @@ class RolloutTest {
                 OLD.getLock("k").unlock();
                 slow.shutdown();
             }
+        }
+    }
+
+    @Test
+    void aLongWaitReportsThatRedissonCannotSubscribe() {
+        Config config = RedissonLocksTest.configOf(SERVER);
+        config.useSingleServer().setSubscriptionConnectionPoolSize(1).setSubscriptionsPerConnection(1);
+        RedissonClient full = RedissonLocks.wrap(Redisson.create(config), Locks.connect(SERVER.uri()), Stage.BOTH);
+        try {
+            OLD.getLock("k").lock();
+            full.getTopic("news").addListener(String.class, (channel, message) -> {});
+            RFencedLock waiter = full.getFencedLock("k");
+            assertThrows(RedisTimeoutException.class, () -> waiter.tryLockAndGetToken(15, SECONDS));
+        } finally {
+            OLD.getLock("k").unlock();
+            full.shutdown();
         }
     }
 
