@@ -270,7 +270,9 @@ async function replaceMaster<T>(scene: Scene, send: (hold: Hold, locks: Locks) =
   await old.redis.call('CLIENT', 'PAUSE', LONG, 'WRITE');
   const outcome = send(hold, locks).catch((error: unknown) => error);
   // The pause also blocks the sentinel's PUBLISH, so the number of blocked clients proves nothing.
-  const isPaused = async () => /cmd=lock\.(commit|guard)/i.test(String(await old.redis.client('LIST')));
+  // The confirmed subscription causes an extension. If that is paused too, a commit can wait behind it in `qbuf`.
+  const pausedWrite = /cmd=lock\.(commit|guard)|qbuf=[1-9].* cmd=lock\.extend/i;
+  const isPaused = async () => pausedWrite.test(String(await old.redis.client('LIST')));
   await eventually('a write is paused', isPaused);
   await Promise.all([
     sentinel.redis.call('SENTINEL', 'REMOVE', 'main'),
