@@ -4,6 +4,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import io.github.redislock.FencedLock;
+import io.github.redislock.Locks;
 import io.github.redislock.internal.SafeWait;
 import java.lang.reflect.Method;
 import java.time.Duration;
@@ -11,6 +12,7 @@ import org.jspecify.annotations.Nullable;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.client.RedisTimeoutException;
+import org.slf4j.LoggerFactory;
 
 /**
  * Handles the calls of RLock and RFencedLock with two locks: first ours, and then that of Redisson. So a holder
@@ -194,8 +196,14 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
                 return theirs.tryLock(wait, lease, MILLISECONDS) ? true : null;
             } catch (RedisTimeoutException e) {
                 // If a whole turn was too short, Redisson's pool may be full, and the caller must hear of that.
-                if (wait < TURN_MS && String.valueOf(e.getMessage()).startsWith(SLOW_SUBSCRIPTION)) return null;
-                throw e;
+                if (wait >= TURN_MS || !String.valueOf(e.getMessage()).startsWith(SLOW_SUBSCRIPTION)) throw e;
+                // A full pool looks the same to a short wait.
+                LoggerFactory.getLogger(Locks.class)
+                        .warn(
+                                "lock {}: the wait has ended while Redisson subscribed: {}",
+                                theirs.getName(),
+                                e.getMessage());
+                return null;
             } catch (InterruptedException e) {
                 if (isInterruptible()) throw e;
                 defersInterrupt = true;

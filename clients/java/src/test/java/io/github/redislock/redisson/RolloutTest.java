@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.Locks;
+import io.github.redislock.Log;
 import io.github.redislock.Proxy;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
@@ -133,7 +134,7 @@ class RolloutTest {
     }
 
     @Test
-    void aLongWaitReportsThatRedissonCannotSubscribe() {
+    void aLongWaitThrowsIfRedissonCannotSubscribeAndAShortOneWarns() {
         Config config = RedissonLocksTest.configOf(SERVER);
         config.useSingleServer().setSubscriptionConnectionPoolSize(1).setSubscriptionsPerConnection(1);
         RedissonClient full = RedissonLocks.wrap(Redisson.create(config), Locks.connect(SERVER.uri()), Stage.BOTH);
@@ -142,6 +143,12 @@ class RolloutTest {
             full.getTopic("news").addListener(String.class, (channel, message) -> {});
             RFencedLock waiter = full.getFencedLock("k");
             assertThrows(RedisTimeoutException.class, () -> waiter.tryLockAndGetToken(15, SECONDS));
+            String warning = "the wait has ended while Redisson subscribed";
+            long before = Log.count(warning);
+            eventually("a short wait has warned", () -> {
+                assertNull(waiter.tryLockAndGetToken(300, MILLISECONDS));
+                return Log.count(warning) > before;
+            });
         } finally {
             OLD.getLock("k").unlock();
             full.shutdown();
