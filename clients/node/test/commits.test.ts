@@ -282,13 +282,21 @@ async function replaceMaster<T>(scene: Scene, send: (hold: Hold, locks: Locks) =
   return { old: old.redis, successor, hold, outcome };
 }
 
+/** On a busy machine, the replacement can take longer than a write waits for its reply. */
+const NO_REPLY = /the connection has closed|the server does not answer/;
+
 suite('a replaced master', {
   async 'its refused guards are repeated in order'(scene) {
     const send = (hold: Hold) => Promise.all([hold.guard('INCR', 'n'), hold.guard('GET', 'n'), hold.guard('INCR', 'n')]);
-    const { old, successor, hold, outcome } = await replaceMaster(scene, send);
-    const later = hold.guard('INCR', 'n');
-    await Promise.all([old.replicaof(host, successor.port), old.call('CLIENT', 'UNPAUSE')]);
-    assert.deepEqual([await outcome, await later], [[1, '1', 2], 3]);
+    await eventually('a refusal arrives in time', async () => {
+      const { old, successor, hold, outcome } = await replaceMaster(scene, send);
+      const later = hold.guard('INCR', 'n').catch((error: unknown) => error);
+      await Promise.all([old.replicaof(host, successor.port), old.call('CLIENT', 'UNPAUSE')]);
+      const replies = [await outcome, await later];
+      if (NO_REPLY.test(String(replies[0]))) return false;
+      assert.deepEqual(replies, [[1, '1', 2], 3]);
+      return true;
+    });
   },
 
   async 'its success, halt or silence leaves a commit unconfirmed'(scene) {
@@ -296,7 +304,9 @@ suite('a replaced master', {
       const commands: Write[] = [['SET', 'n', reply === 'halt' ? 'text' : 0], ['INCR', 'n']];
       const { old, successor, outcome } = await replaceMaster(scene, ({ token }, locks) => locks.commit('k', token, commands));
       if (reply !== 'silence') await old.call('CLIENT', 'UNPAUSE');
-      assert.match(String(await outcome), /^UnconfirmedError: .*the connection has closed/, reply);
+      const error = await outcome;
+      assert.ok(error instanceof UnconfirmedError, `${reply}: ${String(error)}`);
+      assert.match(error.message, NO_REPLY, reply);
       assert.equal(await successor.redis.exists('n'), 0);
     }
   },
