@@ -282,19 +282,24 @@ async function replaceMaster<T>(scene: Scene, send: (hold: Hold, locks: Locks) =
   return { old: old.redis, successor, hold, outcome };
 }
 
-/** On a busy machine, the replacement can take longer than a write waits for its reply. */
+const CLOSED = /the connection has closed/;
+/** On a busy machine, the replacement can take longer than a write waits for its reply. Such a round starts again. */
 const NO_REPLY = /the connection has closed|the server does not answer/;
 
 suite('a replaced master', {
   async 'its refused guards are repeated in order'(scene) {
-    const send = (hold: Hold) => Promise.all([hold.guard('INCR', 'n'), hold.guard('GET', 'n'), hold.guard('INCR', 'n')]);
+    const guard = (hold: Hold, name: string) => hold.guard(name, 'n').catch((error: unknown) => error);
+    const send = (hold: Hold) => Promise.all([guard(hold, 'INCR'), guard(hold, 'GET'), guard(hold, 'INCR')]);
     await eventually('a refusal arrives in time', async () => {
       const { old, successor, hold, outcome } = await replaceMaster(scene, send);
-      const later = hold.guard('INCR', 'n').catch((error: unknown) => error);
+      const later = guard(hold, 'INCR');
       await Promise.all([old.replicaof(host, successor.port), old.call('CLIENT', 'UNPAUSE')]);
-      const replies = [await outcome, await later];
-      if (NO_REPLY.test(String(replies[0]))) return false;
-      assert.deepEqual(replies, [[1, '1', 2], 3]);
+      const [first, read, second] = (await outcome) as unknown[];
+      const writes = [first, second, await later];
+      const successes = writes.filter((reply) => typeof reply === 'number');
+      assert.equal(Number(await successor.redis.get('n')), successes.length);
+      if (writes.some((reply) => NO_REPLY.test(String(reply)))) return false;
+      assert.deepEqual([writes, read], [[1, 2, 3], '1']);
       return true;
     });
   },
@@ -302,12 +307,15 @@ suite('a replaced master', {
   async 'its success, halt or silence leaves a commit unconfirmed'(scene) {
     for (const reply of ['success', 'halt', 'silence']) {
       const commands: Write[] = [['SET', 'n', reply === 'halt' ? 'text' : 0], ['INCR', 'n']];
-      const { old, successor, outcome } = await replaceMaster(scene, ({ token }, locks) => locks.commit('k', token, commands));
-      if (reply !== 'silence') await old.call('CLIENT', 'UNPAUSE');
-      const error = await outcome;
-      assert.ok(error instanceof UnconfirmedError, `${reply}: ${String(error)}`);
-      assert.match(error.message, NO_REPLY, reply);
-      assert.equal(await successor.redis.exists('n'), 0);
+      await eventually(`the package closes the connection after its ${reply}`, async () => {
+        const { old, successor, outcome } = await replaceMaster(scene, ({ token }, locks) => locks.commit('k', token, commands));
+        if (reply !== 'silence') await old.call('CLIENT', 'UNPAUSE');
+        const error = await outcome;
+        assert.ok(error instanceof UnconfirmedError, `${reply}: ${String(error)}`);
+        assert.match(error.message, NO_REPLY, reply);
+        assert.equal(await successor.redis.exists('n'), 0);
+        return CLOSED.test(error.message);
+      });
     }
   },
 });
