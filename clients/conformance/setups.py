@@ -327,15 +327,15 @@ class Cluster(Single):
 
         eventually("the cluster is up", lambda: all(map(is_up, self.masters)))
 
-    def wait_until_known(self, port: int) -> None:
+    def wait_until_known(self, port: int, nodes: list[Server]) -> None:
         def knows(node: Server) -> bool:
             return any(first <= SLOT <= last and at[1] == port for first, last, at, *_ in node.call("CLUSTER", "SLOTS"))
 
-        eventually("all nodes know the master of the slot", lambda: all(map(knows, self.masters)))
+        eventually("all nodes know the master of the slot", lambda: all(map(knows, nodes)))
 
     def announce(self, port: int) -> None:
         self.server.call("CONFIG", "SET", "cluster-announce-port", port)
-        self.wait_until_known(port)
+        self.wait_until_known(port, self.data_servers())  # A client may ask a replica too.
 
     def open_slot(self) -> Server:
         """Begins to move the slot of `k` to another master, and returns that one."""
@@ -387,7 +387,7 @@ class Cluster(Single):
     def take_over(self, replica: Server) -> None:
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
         self.server = self.masters[1] = replica
-        self.wait_until_known(replica.port)
+        self.wait_until_known(replica.port, self.masters)
         self.wait_until_ready()
 
 

@@ -251,7 +251,7 @@ def add_replicas(scene: Scene) -> list[Server]:
     for replica in replicas:
         replica.call("CONFIG", "SET", "cluster-allow-replica-migration", "no", "redislock.confirm-grants", "yes")
         wait_for_link(replica)
-    scene.confirm_without_replicas()
+    scene.server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
     return replicas
 
 
