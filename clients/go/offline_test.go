@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// outage makes CLUSTER SHARDS report each node as failed. It ends when a guard or a commit has met it.
+// outage makes CLUSTER SHARDS report the only node as failed. It ends when a guard or a commit has met it.
 type outage struct {
 	hook
 	isOn       atomic.Bool
