@@ -5,18 +5,24 @@ A worker gets its settings as JSON: the fields of `Settings`, with `example`, `c
     IT READS          IT DOES                                          IT PRINTS
     lock KEY          requests the lock, and begins the work           `held TOKEN`, or an outcome
     guard WORD...     runs a guarded command inside the work           an outcome
+    commit JSON [N]   commits a list of commands, with N replicas      an outcome
+    end-with JSON     ends the work with a commit, and its exception   an outcome
     check             asks inside the work whether the lock is held    an outcome
     done              ends the work                                    an outcome
     fail              ends the work with an exception                  `failed`
     count TURNS       adds 1 to `{k}:count` in each turn, with `k`     an outcome
 
-An outcome is `ok RESULT`, `taken`, `lost`, or `error MESSAGE`.
+An outcome is `ok RESULT`, `taken`, `lost`, `halted NUMBER`, `unconfirmed MESSAGE`, `invalid`, or `error MESSAGE`.
 """
 
 import json
 import os
 import re
+import socket
 import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -90,13 +96,26 @@ def ask(worker: Process, line: str, start: str) -> str:
     return worker.read(start)
 
 
+def count_calls(server: Server, command: str) -> int:
+    return int(server.call("INFO", "commandstats").get(f"cmdstat_{command}", {}).get("calls", 0))
+
+
 def count_extensions(server: Server) -> int:
-    return int(server.call("INFO", "commandstats").get("cmdstat_lock.extend", {}).get("calls", 0))
+    return count_calls(server, "lock.extend")
 
 
 def share_locks(words: list[bytes]) -> list[bytes]:
     """A fault for the controls. A proxy with this rewrite lets all callers hold a lock at the same time."""
     return [*words, b"SHARED"] if words[0] == b"LOCK.ACQUIRE" else words
+
+
+@contextmanager
+def fake_server(serve: Callable[[socket.socket], None]) -> Iterator[socket.socket]:
+    """Yields a listener, which a thread passes to `serve`."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(PATIENCE_S)
+        threading.Thread(target=serve, args=[listener], daemon=True).start()
+        yield listener
 
 
 def output(*command: str) -> str:

@@ -14,11 +14,11 @@ import pytest
 import redis
 from group import Group
 from proxy import Rewrite
-from scene import SHORT_S, blocks, output, share_locks
+from scene import SHORT_S, blocks, count_calls, output, share_locks
 from servers import ROOT, eventually
 from site_under_test import Site
 
-Guard = Callable[..., Any]
+Send = Callable[..., Any]
 Check = Callable[[], None]
 
 
@@ -34,7 +34,7 @@ def load_hold(port: int, ttl_s: int = 600) -> Any:
     return names["hold"]
 
 
-def no_work(guard: Guard, check: Check) -> None:
+def no_work(guard: Send, commit: Send, check: Check) -> None:
     raise AssertionError("the work has started")
 
 
@@ -42,6 +42,20 @@ def test_it_runs_as_typed(site: Site) -> None:
     lines = [output(sys.executable, "-c", program(site.server.port)) for _ in range(2)]
     assert lines == ["You are visitor 1", "You are visitor 2"]
     assert site.server.call("KEYS", "*") == ["page:{7}:visits"]
+    assert count_calls(site.server, "lock.commit") == 2
+
+
+def test_it_sends_a_commit_once(site: Site) -> None:
+    proxy = site.add_proxy()
+
+    def work(guard: Send, commit: Send, check: Check) -> None:
+        assert commit(("SET", "n", 5), ("INCR", "n")) == [b"OK", 6]
+        proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+        commit(("INCR", "n"))
+
+    with pytest.raises(redis.ConnectionError):
+        load_hold(proxy.port)("k", work)
+    assert site.server.call("GET", "n") == "7"
 
 
 def test_only_a_token_starts_the_work(site: Site) -> None:
@@ -65,7 +79,7 @@ def test_only_a_token_starts_the_work(site: Site) -> None:
 def test_it_extends_the_lease_and_stops_by_its_own_clock(site: Site) -> None:
     proxy = site.add_proxy()
 
-    def work(guard: Guard, check: Check) -> None:
+    def work(guard: Send, commit: Send, check: Check) -> None:
         proxy.lose_replies(rb"LOCK\.EXTEND", 2)
         assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "BLOCK", 3 * SHORT_S * 1000) is None
         check()
@@ -80,11 +94,11 @@ def test_it_extends_the_lease_and_stops_by_its_own_clock(site: Site) -> None:
 
 def test_it_reports_a_lock_that_was_broken_during_the_work(site: Site) -> None:
     with pytest.raises(RuntimeError, match="lost"):
-        load_hold(site.server.port)("k", lambda guard, check: site.server.call("DEL", "k"))
+        load_hold(site.server.port)("k", lambda guard, commit, check: site.server.call("DEL", "k"))
 
 
 def test_an_overwritten_key_ends_the_lease_at_the_next_extension(site: Site) -> None:
-    def work(guard: Guard, check: Check) -> None:
+    def work(guard: Send, commit: Send, check: Check) -> None:
         site.server.call("SET", "k", "data")
         eventually("the check fails", check)
 
@@ -96,7 +110,7 @@ def test_an_overwritten_key_ends_the_lease_at_the_next_extension(site: Site) -> 
 def test_the_release_outlasts_a_short_outage(site: Site) -> None:
     proxy = site.add_proxy()
 
-    def work(guard: Guard, check: Check) -> None:
+    def work(guard: Send, commit: Send, check: Check) -> None:
         proxy.refuse()
         threading.Timer(0.5, proxy.listen).start()
 
@@ -111,7 +125,7 @@ def test_the_release_is_repeated_after_loading(site: Site) -> None:
     def refuse_release(words: list[bytes]) -> list[bytes]:
         return refusals.pop() if words[0] == b"LOCK.RELEASE" and refusals else words
 
-    load_hold(site.add_proxy(refuse_release).port)("k", lambda guard, check: None)
+    load_hold(site.add_proxy(refuse_release).port)("k", lambda guard, commit, check: None)
     assert not refusals
     assert not site.server.call("EXISTS", "k")
 
@@ -120,7 +134,7 @@ def test_the_release_is_repeated_after_loading(site: Site) -> None:
 def test_the_release_reaches_the_new_master(site: Site, old_role: str) -> None:
     group = Group(site)
 
-    def work(guard: Guard, check: Check) -> None:
+    def work(guard: Send, commit: Send, check: Check) -> None:
         group.fail_over()
         if old_role == "replica":
             group.old.call("REPLICAOF", "127.0.0.1", group.new.port)
@@ -132,19 +146,19 @@ def test_the_release_reaches_the_new_master(site: Site, old_role: str) -> None:
 
 
 def test_the_commands_with_a_mark_run_as_typed(site: Site) -> None:
-    read, write = re.findall(r"`(guard\(.*?\))`", (ROOT / "docs/CLIENTS.md").read_text())
+    read, write = re.findall(r"`((?:guard|commit)\(.*?\))`", (ROOT / "docs/CLIENTS.md").read_text())
 
-    def work(guard: Guard, check: Check) -> list[Any]:
-        return [eval(step, {"guard": guard}) for step in (read, write, read)]
+    def work(guard: Send, commit: Send, check: Check) -> list[Any]:
+        return [eval(step, {"guard": guard, "commit": commit}) for step in (read, write, read)]
 
-    assert load_hold(site.server.port)("page:{7}", work) == [[None, None], b"OK", [b"8", b"done"]]
+    assert load_hold(site.server.port)("page:{7}", work) == [[None, None], [b"OK"], [b"8", b"done"]]
 
 
 @pytest.mark.parametrize(("ending", "is_held"), [("sys.exit", 0), ("os._exit", 1)])
 def test_a_forked_process_must_skip_the_release(site: Site, ending: str, is_held: int) -> None:
     work = f"""
 import os, sys
-def work(guard, check):
+def work(guard, commit, check):
     if os.fork() == 0:
         {ending}(0)
     os.wait()
@@ -162,10 +176,10 @@ def count_through_a_crash(site: Site, fault: Rewrite | None = None) -> int:
     proxy.lose_replies(rb"MSET", 5)
     hold = load_hold(proxy.port, SHORT_S)
 
-    def count(mark: str, guard: Guard, check: Check) -> None:
+    def count(mark: str, guard: Send, commit: Send, check: Check) -> None:
         visits, is_done = guard("MGET", "page:{7}:visits", mark)
         if not is_done:
-            guard("MSET", "page:{7}:visits", int(visits or 0) + 1, mark, "done")
+            commit(("MSET", "page:{7}:visits", int(visits or 0) + 1, mark, "done"))
 
     def do_job(number: int) -> None:
         for _ in range(1000):

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from processes import Process
-from scene import HERE, LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, blocks, holders, php, program
+from scene import HERE, LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, blocks, count_calls, holders, php, program
 from servers import PATIENCE_S, Server, eventually, free_port
 from site_under_test import Site
 
@@ -30,8 +30,10 @@ def test_the_prefix_and_the_database_apply(site: Site, holder: Holder) -> None:
     alice = holder.start(site, site.server.port, Settings(db=5, prefix="shop:"))
     ask(alice, "lock k", "held")
     ask(alice, "guard SET data 7", "ok")
+    ask(alice, 'commit [["SET","first",1],["SET","second",2]]', "ok")
     site.server.call("SELECT", 5)
-    assert sorted(site.server.call("KEYS", "*")) == ["shop:data", "shop:k"]
+    assert sorted(site.server.call("KEYS", "*")) == ["shop:data", "shop:first", "shop:k", "shop:second"]
+    assert site.server.call("GET", "shop:first") == "1"
     assert site.server.call("GET", "shop:data") == "7"
 
 
@@ -71,6 +73,17 @@ def test_a_cluster_with_a_prefix(site: Site, holder: Holder) -> None:
         ask(alice, "lock {a}", "error")
     ask(alice, "lock {a}", "held")
     assert first.call("EXISTS", "shop:{a}")
+
+    slot = first.call("CLUSTER", "KEYSLOT", "a")
+    second.call("CLUSTER", "SETSLOT", slot, "IMPORTING", first.call("CLUSTER", "MYID"))
+    first.call("CLUSTER", "SETSLOT", slot, "MIGRATING", second.call("CLUSTER", "MYID"))
+    assert "TRYAGAIN" in ask(alice, 'commit [["INCR","{a}:n"]]', "error")
+    first.call("MIGRATE", "127.0.0.1", second.port, "shop:{a}", 0, 30_000)
+    ask(alice, 'commit [["INCR","{a}:n"]]', "error")  # The old master replies ASK.
+    for node in second, first:
+        node.call("CLUSTER", "SETSLOT", slot, "NODE", second.call("CLUSTER", "MYID"))
+    assert ask(alice, 'commit [["INCR","{a}:n"]]', "ok") == "[1]"
+    assert second.call("GET", "shop:{a}:n") == "1"
 
 
 @each_client
@@ -375,6 +388,7 @@ def test_a_session_frees_the_lock_of_a_dead_request_in_fpm(site: Site, suite: st
     try:
         fpm.request("return json_encode([PHP_SAPI, extension_loaded('pcntl'), PHP_ZTS]);").wait()
         assert site.server.call("GET", "report:{7}:text") in ('["fpm-fcgi",false,0]', '["fpm-fcgi",false,false]')
+        assert count_calls(site.server, "lock.commit") == 2, "the seat and the report"
 
         fpm.request(fatal_error).wait()
         eventually("a fatal error frees the lock", lambda: not is_held())

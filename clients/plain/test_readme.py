@@ -4,7 +4,7 @@ import re
 
 import pytest
 from group import Group
-from scene import Holder, blocks, holders, php, ruby
+from scene import Holder, blocks, count_calls, holders, php, ruby
 from servers import ROOT
 from site_under_test import Site
 
@@ -41,6 +41,8 @@ def test_php_symfony_and_laravel(site: Site, suite: str) -> None:
     assert site.server.call("MGET", "seat:{42}:guest", "invoice:{7}:state") == ["alice", "paid"]
     site.server.call("SELECT", 1)
     assert site.server.call("GET", "app:order:{7}:state") == "paid"
+    assert count_calls(site.server, "lock.commit") == 3
+    assert count_calls(site.server, "lock.guard") == 1, "only the read"
 
 
 def test_the_advice_for_laravel_fits_the_setup_of_failover(site: Site, suite: str) -> None:
@@ -61,6 +63,8 @@ def run_ruby(site: Site, holder: Holder, code: str) -> None:
         code = code.replace("new(Redis,", "new(RedisClient,")
     assert ruby(holder.suite, code).removeprefix("The token is ").isdigit()
     assert site.server.call("GET", "seat:{42}:guest") == "alice"
+    assert count_calls(site.server, "lock.commit") == 1
+    assert count_calls(site.server, "lock.guard") == 1, "only the read"
 
 
 @pytest.mark.parametrize("holder", holders("ruby"), ids=str)

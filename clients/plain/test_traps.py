@@ -4,17 +4,15 @@ import json
 import re
 import select
 import socket
-import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Any
 
 import pytest
 import redis
 from group import Group, wait_for_grants
-from scene import SHORT_S, SUITES, php, ruby, ruby_clients
-from servers import PATIENCE_S, ROOT, eventually
+from scene import SHORT_S, SUITES, fake_server, php, ruby, ruby_clients
+from servers import ROOT, eventually
 from setups import wait_for_link
 from site_under_test import Site
 
@@ -93,15 +91,6 @@ def test_phpredis_needs_a_new_object_after_a_timeout(suite: str, port: int) -> N
     assert late is False
     assert reconnected == [True, "k"]
     assert new is False
-
-
-@contextmanager
-def fake_server(serve: Callable[[socket.socket], None]) -> Iterator[socket.socket]:
-    """Yields a listener, which a thread passes to `serve`."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(PATIENCE_S)
-        threading.Thread(target=serve, args=[listener], daemon=True).start()
-        yield listener
 
 
 def close_during_the_command(listener: socket.socket) -> None:

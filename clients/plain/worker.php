@@ -4,6 +4,8 @@
 
 declare(strict_types=1);
 
+use RedisLock\CommitHalted;
+use RedisLock\CommitUnconfirmed;
 use RedisLock\Hold;
 use RedisLock\LaravelStore;
 use RedisLock\LockError;
@@ -95,6 +97,9 @@ function outcome(Throwable $error): string
         LockTaken::class, Illuminate\Contracts\Cache\LockTimeoutException::class => 'taken',
         LockLost::class, Symfony\Component\Lock\Exception\LockConflictedException::class => 'lost',
         LockError::class => "error {$error->getMessage()}",
+        CommitHalted::class => "halted $error->commandNumber",
+        CommitUnconfirmed::class => "unconfirmed {$error->getMessage()}",
+        InvalidArgumentException::class => 'invalid',
         LogicException::class => 'failed',
         // Symfony wraps the errors of a store.
         default => outcome($error->getPrevious() ?? throw $error),
@@ -123,6 +128,8 @@ function obey(Hold $hold, Closure $check): void
     while (($words = readWords()) !== ['done']) {
         match ($words[0]) {
             'guard' => report(fn () => $hold->guard(...array_slice($words, 1))),
+            'commit' => report(fn () => $hold->commit(...array_map(json_decode(...), array_slice($words, 1)))),
+            'end-with' => $hold->commit(json_decode($words[1])),
             'check' => report($check),
             'fail' => throw new LogicException(),
         };

@@ -15,14 +15,20 @@ $stdout.sync = true
 
 def report
   puts "ok #{JSON.generate(yield)}"
-rescue RedisLock::Taken
-  puts "taken"
-rescue RedisLock::Lost
-  puts "lost"
-rescue RedisLock::Error => e
-  puts "error #{e.message}"
-rescue ArgumentError
-  puts "failed"
+rescue RedisLock::Error, ArgumentError, IndexError => e
+  puts outcome(e)
+end
+
+def outcome(error)
+  case error
+  when RedisLock::Taken then "taken"
+  when RedisLock::Lost then "lost"
+  when RedisLock::Halted then "halted #{error.command_number}"
+  when RedisLock::Unconfirmed then "unconfirmed #{error.message}"
+  when RedisLock::Error then "error #{error.message}"
+  when ArgumentError then "invalid"
+  else "failed"
+  end
 end
 
 def read_words
@@ -36,11 +42,17 @@ end
 def obey(hold)
   puts "held #{hold.token}"
   until (words = read_words) == ["done"]
-    case words.first
-    when "guard" then report { hold.guard(*words.drop(1)) }
-    when "check" then report { hold.check! }
-    when "fail" then raise ArgumentError
-    end
+    step(hold, *words)
+  end
+end
+
+def step(hold, command, *words)
+  case command
+  when "guard" then report { hold.guard(*words) }
+  when "commit" then report { hold.commit(JSON.parse(words[0]), replicas: words[1]&.to_i) }
+  when "end-with" then hold.commit(JSON.parse(words[0]))
+  when "check" then report { hold.check! }
+  when "fail" then raise IndexError
   end
 end
 

@@ -54,7 +54,7 @@ final class LaravelLock extends Lock
         parent::__construct($name, $seconds, $owner);
     }
 
-    /** Returns the grant, which has `token` and `guard`. A restored lock asks the server for it. */
+    /** Returns the grant, which has `token`, `guard` and `commit`. A restored lock asks the server for it. */
     public function hold(): Hold
     {
         if ($this->hold !== null) {

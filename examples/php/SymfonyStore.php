@@ -29,7 +29,7 @@ final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockSt
     {
     }
 
-    /** Returns the key's latest grant, which has `token` and `guard`. */
+    /** Returns the key's latest grant, which has `token`, `guard` and `commit`. */
     public function hold(Key $key): Hold
     {
         if (!$key->hasState(self::class)) {

@@ -1,15 +1,17 @@
-//! A package reports a commit as *not run* only after a refusal that it knows. So each package must
-//! have the list of the page, and that list must cover the module's refusals.
+//! A package reports a commit as *not run* only after a refusal that it knows. So each package and
+//! example must have the list of the page, and that list must cover the module's refusals.
 
 use crate::{read, read_between};
 
 /// Each file, and the marks before and after its list.
-const LISTS: [(&str, &str, &str); 5] = [
+const LISTS: [(&str, &str, &str); 7] = [
     ("clients/java/src/main/java/io/github/redislock/Refusals.java", r#"""""#, r#"""""#),
     ("clients/node/src/refusals.ts", "= `", "`"),
     ("clients/rust/src/refusals.rs", r#"= ""#, r#"""#),
     ("clients/go/refusals.go", "Split(`", "`"),
     ("clients/python/src/redislock/_lock/_refusals.py", r#"= """"#, r#"""""#),
+    ("examples/php/Locks.php", "<<<'LIST'", "LIST;"),
+    ("examples/ruby/redis_lock.rb", "}.freeze", "LIST"),
 ];
 
 fn list_in(path: &str, start: &str, end: &str) -> Vec<String> {
