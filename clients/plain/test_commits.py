@@ -55,9 +55,8 @@ def test_a_commit_is_done_halted_or_refused(site: Site, holder: Holder) -> None:
 
     ask(alice, "lock b", "held")
     before = count_calls(site.server, "lock.commit")
-    commands: list[object]
-    for commands in [], ["INCR", "n"], [[]], [["SET", "n", None]], [["DEL", "n", ["a", "s"]]], [["INCR", "n"], "x"]:
-        ask(alice, commit(*commands), "invalid")
+    for commands in "[]", '["INCR","n"]', "[[]]", '[["SET","n",null]]', '[["DEL","n",["a"]]]', '[["INCR","n"],"x"]':
+        ask(alice, f"commit {commands}", "invalid")
     assert count_calls(site.server, "lock.commit") == before
 
 
@@ -169,6 +168,12 @@ def test_a_loss_hides_no_outcome_that_the_work_has_caught(site: Site, holder: Ho
     assert "lost" in ask(alice, "done", "unconfirmed")
 
     ask(alice, "lock b", "held")
+    site.server.call("DEL", "b")
+    ask(alice, "done", "lost")
+
+    ask(alice, "lock b", "held")
+    ask(alice, f"commit {HALTING}", "halted")
+    ask(alice, "guard GET {b}:n", "ok")  # The work now knows what has run.
     site.server.call("DEL", "b")
     ask(alice, "done", "lost")
 
