@@ -40,8 +40,11 @@ pub fn check_token(ctx: Context<'_>, lock: Name<'_>, token: Token) -> Result<(),
 pub fn why_not_plain(ctx: Context<'_>, command: Name<'_>) -> &'static str {
     let flags = ctx.command_flags(command);
     let has = |name| flags.iter().flatten().any(|flag| flag == name);
+    let is_named = |name: &[u8]| command.bytes().eq_ignore_ascii_case(name);
     if flags.is_none() {
         "this server has no such command"
+    } else if is_named(b"MULTI") || is_named(b"EXEC") {
+        "put the commands into one LOCK.COMMIT, without MULTI and EXEC, or use a script with LOCK.FENCE"
     } else if has("blocking") {
         "this command can block"
     } else if has("module") && has("readonly") {

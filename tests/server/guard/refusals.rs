@@ -26,7 +26,11 @@ fn a_refusal_says_why_the_command_does_not_run() {
             ("EVAL_RO \"return 1\" 0", "use a script with LOCK.FENCE"),
             ("MEMORY PURGE", "use a script with LOCK.FENCE"),
             ("MEMORY", "use a script with LOCK.FENCE"),
-            ("MULTI", "use a script with LOCK.FENCE"),
+            (
+                "MULTI",
+                "put the commands into one LOCK.COMMIT, without MULTI and EXEC, or use a ...",
+            ),
+            ("exec", "put the commands into one LOCK.COMMIT, without MULTI and EXEC, or use a ..."),
             ("SUBSCRIBE channel", "use a script with LOCK.FENCE"),
             ("CONFIG SET maxmemory 1", "use a script with LOCK.FENCE"),
             ("FLUSHALL", "use a script with LOCK.FENCE"),
