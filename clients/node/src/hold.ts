@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Write } from './guard';
+import type { Commands, CommitOptions, Write } from './guard';
 import type { Lease } from './lease';
 import type { LockSignal } from './signal';
 
@@ -18,8 +18,18 @@ export interface Hold extends AsyncDisposable {
   release(): Promise<void>;
 }
 
+/** What `acquire` of `Locks` and `MemoryLocks` returns. */
+export interface CommittingHold extends Hold {
+  /**
+   * Runs commands in one step if the lock is still held, and returns their replies. With confirmed grants, it returns
+   * when a replica has the writes. After an UnconfirmedError, the commands may have run. After a HaltedError, the
+   * first ones have. After any other error, none has.
+   */
+  commit(commands: Commands, options?: CommitOptions): Promise<unknown[]>;
+}
+
 /** The caller's side of a lease. */
-export class LeaseHold implements Hold {
+export class LeaseHold implements CommittingHold {
   readonly token: number;
 
   constructor(private readonly lease: Lease) {
@@ -32,6 +42,10 @@ export class LeaseHold implements Hold {
 
   guard(...write: Write): Promise<unknown> {
     return this.lease.guard(...write);
+  }
+
+  commit(commands: Commands, options: CommitOptions = {}): Promise<unknown[]> {
+    return this.lease.commit(commands, options);
   }
 
   run<T>(work: () => T): T {

@@ -34,6 +34,31 @@ suite('commits', {
     assert.deepEqual(replies, ['OK', BINARY, [null, 'é'], 1]);
   },
 
+  async 'a hold commits under its first key, until it is released'(scene) {
+    const { locks, redis } = await scene.simple();
+    const hold = await locks.acquire(['k', 'other']);
+    const commands = Object.freeze([Object.freeze(['INCR', 'n'] as const), ['GET', 'n']] as const);
+    assert.deepEqual(await hold.commit(commands), [1, '1']);
+    await assert.rejects(hold.commit(commands, { replicas: 1 }), /ERR REPLICAS above 0/);
+    await assert.rejects(hold.commit([['SET', 'a', 'text'], ['INCR', 'a']]), HaltedError);
+    const unawaited = hold.commit(commands);
+    await hold.release();
+    assert.deepEqual(await unawaited, [2, '2']);
+    await assert.rejects(hold.commit(commands), LostError);
+    assert.equal(await redis.get('n'), '2');
+  },
+
+  async 'an abort stops the next commit of a hold, but hides no outcome'(scene) {
+    const { locks, redis } = await scene.simple();
+    const caller = new AbortController();
+    const hold = await locks.acquire('k', { signal: caller.signal });
+    const begun = hold.commit([['INCR', 'n']]);
+    caller.abort(new RangeError('enough'));
+    assert.deepEqual(await begun, [1]);
+    await assert.rejects(hold.commit([['INCR', 'n']]), RangeError);
+    assert.equal(await redis.get('n'), '1');
+  },
+
   async 'bad commands run nothing'(scene) {
     const { locks, redis } = await scene.simple();
     await locks.using('k', async (_, token) => {

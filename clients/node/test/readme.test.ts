@@ -47,6 +47,7 @@ suite('the README with each client', {
     assert.match(program.output, /price 3/);
     assert.equal(await redis.lpop('printers:jobs'), 'invoice');
     assert.deepEqual(await redis.mget('balance:a', 'balance:b'), ['70', '50']);
+    assert.match(await redis.info('commandstats'), /cmdstat_lock\.commit:calls=2,/);
   },
 });
 

@@ -1,0 +1,84 @@
+// Runs examples/coupon.ts.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, createConnection, createServer } from 'node:net';
+import { HaltedError, type Locks, type Options, type Work } from 'redis-lock-client';
+import { host, ignore } from './clients';
+import { eventually, type Scene, type Server, suite } from './scene';
+
+interface Example {
+  claim: (locks: Locks, user: string) => Promise<boolean>;
+}
+
+async function claim(locks: Locks, user: string): Promise<boolean> {
+  const example = (await import(`${__dirname}/examples/coupon.js`)) as Example;
+  return example.claim(locks, user);
+}
+
+/** Returns the port of a proxy that closes its connection in place of the reply to the first commit. */
+async function losingOneReply(scene: Scene, server: Server): Promise<number> {
+  let commits = 0;
+  const proxy = createServer((near) => {
+    const far = createConnection(server.port, host).on('error', ignore);
+    scene.cleanups.push(() => near.destroy(), () => far.destroy());
+    near.on('error', ignore).on('data', (data) => {
+      if (data.includes('LOCK.COMMIT') && ++commits === 1) far.unpipe().once('data', () => near.destroy()).resume();
+    });
+    near.pipe(far).pipe(near);
+  });
+  scene.cleanups.push(() => proxy.close());
+  await once(proxy.listen(0, host), 'listening');
+  return (proxy.address() as AddressInfo).port;
+}
+
+/** While this is above 0, the server replies NOREPLICAS to requests and commits. */
+const demandReplicas = ({ redis }: Server, count: number) => redis.config('SET', 'min-replicas-to-write', count);
+
+suite('the coupon example', {
+  async 'each user wins once, and the stock stays exact after a lost reply'(scene) {
+    const server = await scene.server();
+    await server.redis.set('{sale}:stock', 3);
+    const locks = await scene.locks({ port: await losingOneReply(scene, server) });
+    assert.equal(await claim(locks, 'alice'), true);
+    assert.match(await server.redis.info('commandstats'), /cmdstat_sismember:calls=2,/, 'a second try has found the winner');
+    const results = await Promise.all(['alice', 'bob', 'carol', 'dave', 'erin'].map((user) => claim(locks, user)));
+    assert.equal(results.filter(Boolean).length, 3);
+    assert.deepEqual([await server.redis.get('{sale}:stock'), await server.redis.scard('{sale}:winners')], ['0', 3]);
+  },
+
+  async 'a commit that lacks a replica is tried again under a new lock'(scene) {
+    const { server, redis, locks } = await scene.simple();
+    await redis.set('{sale}:stock', 3);
+    const commit = locks.commit.bind(locks);
+    locks.commit = async (key, token, commands) => {
+      locks.commit = commit;
+      await demandReplicas(server, 1);
+      return commit(key, token, commands).finally(() => demandReplicas(server, 0));
+    };
+    assert.equal(await claim(locks, 'alice'), true);
+    assert.match(await redis.info('errorstats'), /errorstat_NOREPLICAS/);
+    assert.equal(await redis.get('{sale}:stock'), '2');
+  },
+
+  async 'a wait that ends without a replica is tried again'(scene) {
+    const { server, redis, locks } = await scene.simple();
+    await redis.set('{sale}:stock', 3);
+    await demandReplicas(server, 1);
+    let tries = 0;
+    const using = (key: string, _options: Options, work: Work<boolean>) => {
+      tries++;
+      return locks.using(key, { wait: tries === 1 ? 100 : 60_000 }, work);
+    };
+    const impatient = Object.create(locks, { using: { value: using } }) as Locks;
+    const secondTry = eventually('it tries again', () => tries > 1).then(() => demandReplicas(server, 0));
+    const [hasWon] = await Promise.all([claim(impatient, 'alice'), secondTry]);
+    assert.equal(hasWon, true);
+  },
+
+  async 'a halt is passed on'(scene) {
+    const { redis, locks } = await scene.simple();
+    await redis.set('{sale}:stock', '2.5');
+    await assert.rejects(claim(locks, 'alice'), HaltedError);
+  },
+});
