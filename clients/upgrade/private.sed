@@ -87,7 +87,7 @@ s/proxy\.fallsSilentAt/proxy.openingMs = 0; &/
 # which come after the hooks even if the process has paused.
 s/sleep(10)\.then(() => open\.size)/sleep(10).then(() => new Promise(setImmediate)).then(() => open.size)/
 
+:0.7.0
+
 # ASSERTION: This test of Python forbids new public names. It now checks that each released name keeps its module.
 s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.items() >= expected.items()/
-
-:0.7.0

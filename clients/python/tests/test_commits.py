@@ -2,7 +2,7 @@
 
 import asyncio
 import pickle
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import closing
 from typing import Any
 from unittest.mock import Mock
@@ -16,7 +16,18 @@ from replies import SENTENCES
 from servers import Server, eventually
 from setups import HOST, Sentinel, Single
 
-from redislock import AsyncLocks, AsyncMemoryLocks, Halted, LockLost, Locks, MemoryLocks, Unconfirmed
+from redislock import (
+    AsyncCommittingLocksProtocol,
+    AsyncLocks,
+    AsyncMemoryLocks,
+    CommittingLocksProtocol,
+    Halted,
+    Hold,
+    LockLost,
+    Locks,
+    MemoryLocks,
+    Unconfirmed,
+)
 
 BINARY = b"\xff\x00\r\n"
 
@@ -30,6 +41,37 @@ def test_replies_and_binary_values(server: Server) -> None:
     large = BINARY * 100_000
     with closing(Locks(redis.Redis(HOST, server.port))) as locks, locks.lock("k") as hold:
         assert hold.commit(("SET", BINARY, large), ["GET", BINARY], ("GET", "missing")) == [b"OK", large, None]
+
+
+async def test_a_list_of_commands(server: Server) -> None:
+    """mypy also checks that these calls fit the protocols, without an annotation of the commands."""
+    commands = [("INCRBY", "n", 2), ("SADD", "winners", "alice")]
+    locks: CommittingLocksProtocol = Locks(redis.Redis(HOST, server.port))
+    with closing(locks), locks.lock("k") as hold:
+        assert hold.commit(commands) == [2, 1]
+        assert hold.commit([["INCR", "n"]], replicas=0) == [3]
+        assert hold.commit(["INCR", "n"]) == [4], "a list of words is one command"
+    async_locks: AsyncCommittingLocksProtocol = AsyncLocks(redis.asyncio.Redis(host=HOST, port=server.port))
+    async with async_locks.lock("k") as async_hold:
+        assert await async_hold.commit(commands) == [6, 0]
+    await async_locks.close()
+
+
+class FakeHold(Hold):
+    """mypy checks that a fake may take only one argument for each command."""
+
+    def commit(self, *commands: Sequence[str | bytes | int | float], replicas: int | None = None) -> list[Any]:
+        return [b"OK" for _ in commands]
+
+
+@pytest.mark.parametrize(
+    "commands", [[[]], [[()]], [[("SET", "a", 1), "GET"]], [[("SET", "a", 1)], ("GET", "a")], [[[("SET", "a", 1)]]]]
+)
+def test_a_bad_list_of_commands_names_the_right_form(commands: list[Any]) -> None:
+    locks = MemoryLocks()
+    with locks.lock("k") as hold, pytest.raises(TypeError, match="or one list of them"):
+        hold.commit(*commands)
+    assert not locks.writes
 
 
 @pytest.mark.parametrize("setup", ["sentinel"], indirect=True)

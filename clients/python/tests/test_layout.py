@@ -34,7 +34,16 @@ PUBLIC_NAMES = {
     "redislock._exit": ["handle_signals"],
     "redislock._memory": ["AsyncMemoryLocks", "MemoryLocks"],
     "redislock._options": ["Options"],
-    "redislock._protocols": ["AsyncHoldProtocol", "AsyncLocksProtocol", "HoldProtocol", "LocksProtocol"],
+    "redislock._protocols": [
+        "AsyncCommittingHoldProtocol",
+        "AsyncCommittingLocksProtocol",
+        "AsyncHoldProtocol",
+        "AsyncLocksProtocol",
+        "CommittingHoldProtocol",
+        "CommittingLocksProtocol",
+        "HoldProtocol",
+        "LocksProtocol",
+    ],
     "redislock._threads": ["Block", "Hold", "Locks"],
 }
 

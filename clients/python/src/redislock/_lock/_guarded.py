@@ -19,7 +19,7 @@ from .._errors import (
     lacks_module,
 )
 from .._net._call import Call
-from .._options import Word
+from .._options import Commands, Word
 from .._system._clock import LONG_AGO, now
 from ._lease import GONE, MAX_ERROR_PAUSE
 from ._reads import is_read
@@ -80,10 +80,13 @@ def guard(request: Request, command: Sequence[Word]) -> Steps[Any]:
     return _result(request, call)
 
 
-def commit(request: Request, commands: Sequence[Sequence[Word]], replicas: int | None) -> Steps[list[Any]]:
+def commit(request: Request, arguments: Sequence[Commands], replicas: int | None) -> Steps[list[Any]]:
     """Sends commands with LOCK.COMMIT, and returns their replies."""
-    if not commands or not all(isinstance(command, list | tuple) and command for command in commands):
-        raise TypeError('commit takes one tuple for each command, such as ("SET", "key", 1)')
+    commands: Sequence[Any] = arguments
+    if len(arguments) == 1 and isinstance(arguments[0], list | tuple) and not _is_command(arguments[0]):
+        commands = arguments[0]
+    if not commands or not all(_is_command(command) for command in commands):
+        raise TypeError('commit takes one tuple for each command, such as ("SET", "key", 1), or one list of them')
     words: list[Word] = ["LOCK.COMMIT", request.keys[0], request.lease.token]
     if replicas is not None:
         words += ["REPLICAS", replicas]
@@ -98,6 +101,10 @@ def commit(request: Request, commands: Sequence[Sequence[Word]], replicas: int |
     if error and lacks_module(error):
         raise LockError(NO_COMMIT) from error
     return list(_result(request, call))
+
+
+def _is_command(words: object) -> bool:
+    return isinstance(words, list | tuple) and len(words) > 0 and not isinstance(words[0], list | tuple)
 
 
 def _result(request: Request, call: Call) -> Any:
