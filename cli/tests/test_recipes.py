@@ -112,6 +112,13 @@ def test_the_end_of_the_job_is_recorded_after_a_short_outage(site: Site) -> None
     assert hosts.run_one() == (0, "")
 
 
+def test_the_end_of_the_job_is_recorded_with_a_commit(site: Site) -> None:
+    assert Hosts(site, WITH_TAKEOVER, site.server.port).run_one() == (0, "made\n")
+    calls = site.server.call("INFO", "commandstats")
+    assert (calls["cmdstat_lock.guard"]["calls"], calls["cmdstat_lock.commit"]["calls"]) == (1, 1)
+    assert site.server.call("TTL", "report:{nightly}:2030-01-01:finished") > 0
+
+
 @each_script
 def test_the_job_runs_once_with_the_setup_of_failover(site: Site, script: str) -> None:
     settings = block("confirm-grants yes")

@@ -1,0 +1,162 @@
+"""Runs the recipe that hands work over to a job, with real workers of Celery."""
+
+import os
+import runpy
+import signal
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from proxy import Refusals
+from replies import SENTENCES
+from servers import Server, eventually
+from setups import HOST, Single
+from test_programs import RECIPES, program, service, snippet
+
+import redislock
+
+# A report begins, and then waits while the key `pause` exists. A killed worker's lock and job return soon.
+ADDITIONS = """
+import os, time
+from celery import signals
+
+app.conf.broker_transport_options = {"visibility_timeout": 1}
+locks = redislock.Locks(redis.from_url("redis://PROXY"), ttl=TTL)
+
+def make_report(account):
+    client.rpush("begun", os.getpid())
+    for _ in range(6000):
+        if not client.exists("pause"):
+            break
+        time.sleep(0.01)
+    return f"the report of {account}"
+
+@signals.task_success.connect
+def count_job(**_):
+    client.incr("ended")
+"""
+TICKET = "report:{7}:ticket"
+
+
+class Shop:
+    """The recipe, with its requests in this process. Its locks go through a proxy, and its queue does not."""
+
+    def __init__(self, setup: Single, folder: Path, ttl: float) -> None:
+        self.server = setup.server
+        self.folder = folder
+        self.proxy = setup.proxy()
+        self.proxy.rewrite = self.refusals = Refusals(b"LOCK.COMMIT")
+        additions = ADDITIONS.replace("PROXY", f"{HOST}:{self.proxy.port}").replace("TTL", str(ttl))
+        parts = program(RECIPES, "## A Celery task", self.server), additions, snippet(RECIPES, "## Hand work over")
+        (folder / "tasks.py").write_text("".join(parts))
+        self.names: dict[str, Any] = runpy.run_path(str(folder / "tasks.py"), run_name="tasks")
+
+    def request(self) -> Any:
+        return self.names["request_report"](7)
+
+    def worker(self) -> AbstractContextManager[subprocess.Popen[bytes]]:
+        return service("celery -A tasks worker -c 2 --without-mingle --without-gossip", cwd=self.folder)
+
+    def await_ends(self, jobs: int) -> None:
+        eventually(f"{jobs} jobs end", lambda: int(self.server.call("GET", "ended") or 0) >= jobs)
+
+    def await_starts(self, reports: int) -> None:
+        eventually(f"{reports} reports begin", lambda: self.server.call("LLEN", "begun") >= reports)
+
+    def count_reports(self) -> int:
+        return int(self.server.call("LLEN", "report:{7}:texts"))
+
+    def count_queued_jobs(self) -> int:
+        return int(self.server.call("LLEN", "celery"))
+
+
+@pytest.fixture
+def shop(request: pytest.FixtureRequest, setup: Single, tmp_path: Path) -> Iterator[Shop]:
+    shop = Shop(setup, tmp_path, ttl=getattr(request, "param", 30))
+    with closing(shop.names["locks"]), closing(shop.names["app"]):
+        yield shop
+
+
+def test_parallel_requests_a_duplicate_job_and_an_expired_ticket(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    server.call("PEXPIRE", TICKET, 1)
+    eventually("the first ticket expires", lambda: not server.call("EXISTS", TICKET))
+    with ThreadPoolExecutor(20) as threads:
+        assert sum(threads.map(lambda _: shop.request(), range(20))) == 1
+    assert not shop.request(), "the ticket reserves the work while the job is queued"
+    server.call("LPUSH", "celery", server.call("LINDEX", "celery", 0))  # The broker delivers this job twice.
+    assert shop.count_queued_jobs() == 3
+
+    server.call("SET", "pause", 1)
+    with shop.worker():
+        shop.await_starts(1)
+        eventually("another job waits for the lock", lambda: server.waiters("report:{7}"))
+        assert not shop.request(), "the lock reserves the work while the job runs"
+        server.call("DEL", "pause")
+        shop.await_ends(3)
+        assert (server.call("LLEN", "begun"), shop.count_reports()) == (1, 1)
+        eventually("the next request is accepted", shop.request)
+        eventually("it gets its own report", lambda: shop.count_reports() == 2)
+
+
+def test_a_job_whose_ticket_has_expired_does_nothing(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    assert server.call("TTL", TICKET) > 3600, "it outlasts Celery's visibility_timeout"
+    server.call("PEXPIRE", TICKET, 1)
+    with shop.worker():
+        shop.await_ends(1)
+    assert not server.call("EXISTS", "begun", "report:{7}:texts")
+
+
+@pytest.mark.parametrize("shop", [3], indirect=True)
+def test_killed_workers_and_an_unconfirmed_result(shop: Shop, server: Server) -> None:
+    server.call("SET", "pause", 1)
+    assert shop.request()
+    with shop.worker():
+        shop.await_starts(1)
+        os.kill(int(server.call("LINDEX", "begun", 0)), signal.SIGKILL)  # a child of our worker
+        shop.await_starts(2)
+    # The whole worker has got SIGKILL. The next one finds the job after the visibility_timeout.
+    eventually("the lease of the dead worker ends", lambda: not server.call("EXISTS", "report:{7}"))
+    assert not shop.request(), "the ticket still reserves the work"
+    server.call("DEL", "pause")
+    shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)  # This commit does not run,
+    shop.proxy.lose_replies(rb"RPUSH", 1)  # and the next one runs without a reply.
+    with shop.worker():
+        shop.await_ends(1)
+    assert (shop.refusals.left, shop.proxy.replies_to_lose) == (0, 0)
+    assert shop.count_reports() == 1
+    assert not server.call("EXISTS", TICKET)
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_an_unconfirmed_reservation_is_settled(shop: Shop, server: Server, has_run: bool) -> None:
+    if has_run:
+        shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+    else:
+        shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)
+    assert shop.request()
+    assert shop.refusals.seen == 2
+    assert shop.count_queued_jobs() == 1
+    assert server.call("EXISTS", TICKET)
+
+
+def test_an_unconfirmed_reservation_does_not_replace_another(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    first_ticket = server.call("GET", TICKET)
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+    assert not shop.request()
+    assert server.call("GET", TICKET) == first_ticket
+
+
+def test_a_reservation_that_stays_unconfirmed_still_gets_its_job(shop: Shop) -> None:
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 2)
+    with pytest.raises(redislock.Unconfirmed):
+        shop.request()
+    with shop.worker():
+        shop.await_ends(1)
+    assert shop.count_reports() == 1
