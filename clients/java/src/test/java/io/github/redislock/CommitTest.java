@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertThrowsExactly;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.lettuce.core.ClientOptions;
@@ -16,6 +17,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 
 /** What `commit` and the repeats add in Java. clients/conformance has the outcomes and the rule. */
 @NullUnmarked
@@ -35,6 +37,42 @@ class CommitTest extends Scene {
             LockException refusal = assertThrows(LockException.class, () -> hold.commit(1, INCREMENT));
             assertTrue(refusal.getMessage().contains("REPLICAS above 0"), refusal.getMessage());
         }
+    }
+
+    /** The profile `lint` fails on any warning, so this also proves that these types compile without one. */
+    @Test
+    void takesAListOfCommands() throws Exception {
+        List<List<String>> texts = List.of(List.of("SET", "count", "5"), List.of("INCR", "count"));
+        List<List<Object>> objects = List.of(List.of("INCRBY", "count", 4), List.of("GET", "count"));
+        try (Hold hold = locks.acquire("k", LONG)) {
+            assertEquals(List.of("OK", 6L), hold.commit(texts));
+            assertEquals(List.of(10L, "10"), hold.commit(objects));
+            assertEquals(List.of("OK", 6L), hold.commit(0, texts));
+            assertEquals(List.of(10L, "10"), hold.commit(0, objects));
+            assertEquals(List.of(11L), hold.commit(List.of(INCREMENT)));
+            LockException refusal = assertThrows(LockException.class, () -> hold.commit(1, texts));
+            assertTrue(refusal.getMessage().contains("REPLICAS above 0"), refusal.getMessage());
+        }
+    }
+
+    @Test
+    void aMixOfBothFormsSendsNothing() throws Exception {
+        List<List<?>> list = List.of(INCREMENT, INCREMENT);
+        try (Hold hold = locks.acquire("k", LONG)) {
+            List<Executable> mixes = List.of(
+                    () -> hold.commit(list, INCREMENT),
+                    () -> hold.commit(0, INCREMENT, list),
+                    () -> hold.commit(list, list),
+                    () -> hold.commit(List.of(list)),
+                    () -> hold.commit(List.of(INCREMENT, "INCR", "count")),
+                    () -> hold.commit(List.of("INCR", "count", INCREMENT)));
+            for (Executable mix : mixes) {
+                String message =
+                        assertThrows(IllegalArgumentException.class, mix).getMessage();
+                assertTrue(message.contains("either one list for each command, or one list of all"), message);
+            }
+        }
+        assertEquals(0, server.calls("lock.commit"));
     }
 
     @Test
@@ -80,6 +118,8 @@ class CommitTest extends Scene {
         try (Hold hold = locks.acquire("k", LONG)) {
             assertThrows(IllegalArgumentException.class, hold::commit);
             assertThrows(IllegalArgumentException.class, () -> hold.commit(INCREMENT, List.of()));
+            assertThrows(IllegalArgumentException.class, () -> hold.commit(List.of()));
+            assertThrows(IllegalArgumentException.class, () -> hold.commit(List.of(INCREMENT, List.of())));
             assertThrows(IllegalArgumentException.class, () -> hold.commit(INCREMENT, List.of("SET", "a", true)));
         }
         assertEquals(0, server.calls("lock.commit"));
@@ -133,6 +173,27 @@ class CommitTest extends Scene {
         proxy.fallsSilentAt.set("LOCK.GUARD");
         assertThrows(LockException.class, () -> hold.guard("GET", "count"));
         assertEquals(1, server.calls("lock.guard"));
+    }
+
+    @Test
+    void onlyAFailedWriteSaysThatItMayHaveRun() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Hold hold = closeLater(Locks.connect(proxy.uri())).acquire("k", LONG);
+        assertTrue(errorAfterLostReply(proxy, hold, "INCR").contains("INCR got no reply, and may have run"));
+        String ofRead = errorAfterLostReply(proxy, hold, "GET");
+        assertTrue(ofRead.contains("GET has failed") && !ofRead.contains("may have run"), ofRead);
+    }
+
+    private static String errorAfterLostReply(Proxy proxy, Hold hold, String command) {
+        hold.guard("EXISTS", "count"); // opens a connection
+        proxy.losesReplyTo.set("LOCK.GUARD");
+        Thread.currentThread().interrupt(); // A read would be repeated otherwise.
+        try {
+            return assertThrowsExactly(LockException.class, () -> hold.guard(command, "count"))
+                    .getMessage();
+        } finally {
+            Thread.interrupted();
+        }
     }
 
     @Test
