@@ -92,6 +92,14 @@ func (s *server) calls(t *testing.T, command string) (count int) {
 	return count
 }
 
+// expectCommits proves that a sample writes with LOCK.COMMIT. A guarded write would leave the same data.
+func (s *server) expectCommits(t *testing.T, expected int) {
+	t.Helper()
+	if count := s.calls(t, "lock.commit"); count != expected {
+		t.Errorf("%d commits instead of %d", count, expected)
+	}
+}
+
 // hook is a hook of go-redis. It calls before for each command, and connects to the address if there is one.
 type hook struct {
 	before  func(context.Context, redis.Cmder)

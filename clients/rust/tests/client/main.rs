@@ -7,6 +7,7 @@ mod closing;
 mod cluster;
 mod commits;
 mod connections;
+mod coupons;
 mod dropping;
 mod errors;
 mod losing;
@@ -52,6 +53,13 @@ fn seat(port: u16) -> Lock {
 
 fn expect_waiters(client: &mut support::Client, count: usize) {
     until("the callers wait", || client.info("redislock_queued") == count.to_string());
+}
+
+/// Returns how often the server has run a command, also within a guard or a commit.
+fn calls_of(client: &mut support::Client, command: &str) -> usize {
+    let all = client.text("INFO commandstats");
+    let Some((_, rest)) = all.split_once(&format!("cmdstat_{command}:calls=")) else { return 0 };
+    rest.split_once(',').and_then(|(count, _)| count.parse().ok()).expect("a number")
 }
 
 fn expect_extension(hold: &Hold) {

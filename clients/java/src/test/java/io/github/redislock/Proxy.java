@@ -25,6 +25,9 @@ public final class Proxy implements AutoCloseable {
     /** The next command with this text, and all behind it, reach the server 1.5 s late. */
     public final AtomicReference<String> delays = new AtomicReference<>();
 
+    /** Runs once, before the next commit reaches the server. */
+    final AtomicReference<Runnable> beforeCommit = new AtomicReference<>();
+
     /** Each new connection forwards nothing for this long. */
     volatile int openingMs;
 
@@ -71,6 +74,9 @@ public final class Proxy implements AutoCloseable {
                 String text = losesReplyTo.get();
                 if (text != null && new String(buffer, 0, size, ISO_8859_1).contains(text)) {
                     isDoomed.set(losesReplyTo.compareAndSet(text, null));
+                }
+                if (beforeCommit.get() != null && new String(buffer, 0, size, ISO_8859_1).contains("LOCK.COMMIT")) {
+                    beforeCommit.getAndSet(null).run();
                 }
                 String slow = delays.get();
                 boolean isSlow = slow != null && new String(buffer, 0, size, ISO_8859_1).contains(slow);
