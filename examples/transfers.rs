@@ -162,7 +162,7 @@ fn try_transfer(
         call(connection, &[command, &options].concat()).or_else(no_token_after_deadlock)
     };
     let token = match mode {
-        Mode::WithoutLocks => return move_coin(connection, &[], &from, &to).map(|()| true),
+        Mode::WithoutLocks => return move_coin(connection, &[], &[], &from, &to).map(|()| true),
         Mode::InOneStep => acquire(&["LOCK.MACQUIRE", "2", &from_lock, &to_lock])?,
         Mode::OneByOne | Mode::OneByOneChecked => {
             let first = acquire(&["LOCK.ACQUIRE", &from_lock])?;
@@ -171,17 +171,27 @@ fn try_transfer(
         }
     };
     if let Some(token) = token {
-        move_coin(connection, &["LOCK.GUARD", &from_lock, &token.to_string()], &from, &to)?;
+        let token = token.to_string();
+        let guard = ["LOCK.GUARD", &from_lock, &token];
+        // A failover can lose a guarded write. 5 counts the words of the MSET.
+        let commit = ["LOCK.COMMIT", &from_lock, &token, "5"];
+        move_coin(connection, &guard, &commit, &from, &to)?;
     }
     let _: u64 = call(connection, &["LOCK.MRELEASE", "2", &from_lock, &to_lock, owner])?;
     Ok(token.is_some())
 }
 
-/// Reads and writes both balances. Each command begins with the words of `guard`.
-fn move_coin(connection: &mut Connection, guard: &[&str], from: &str, to: &str) -> RedisResult<()> {
+/// Reads both balances after the words of `guard`, and writes them after the words of `commit`.
+fn move_coin(
+    connection: &mut Connection,
+    guard: &[&str],
+    commit: &[&str],
+    from: &str,
+    to: &str,
+) -> RedisResult<()> {
     let (rich, poor): (i64, i64) = call(connection, &[guard, &["MGET", from, to]].concat())?;
     let write = ["MSET", from, &(rich - 1).to_string(), to, &(poor + 1).to_string()];
-    call(connection, &[guard, &write].concat())
+    call(connection, &[commit, &write].concat())
 }
 
 /// Returns `None` for the error DEADLOCK, so that the client releases its first lock and tries the

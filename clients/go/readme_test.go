@@ -64,6 +64,7 @@ func TestTheSemaphoreOfTheReadmeAdmitsAThirdHolder(t *testing.T) {
 	if job := s.LPop(ctx, "printers:jobs").Val(); job != "invoice" {
 		t.Error(job)
 	}
+	s.expectCommits(t, 1)
 }
 
 func transfer(ctx context.Context, locks *redislock.Client) error {
@@ -84,6 +85,7 @@ func TestTheMutexOfTheReadmeWrites(t *testing.T) {
 	if balance := s.Get(t.Context(), "balance:b").Val(); balance != "50" {
 		t.Error(balance)
 	}
+	s.expectCommits(t, 1)
 }
 
 func expectGuardedWrite(t *testing.T, locks *redislock.Client, master *server) {

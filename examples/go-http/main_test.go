@@ -45,6 +45,7 @@ func increment(ctx context.Context, service *httptest.Server) (string, error) {
 
 func TestTenClientsCountToAHundred(t *testing.T) {
 	r, service := start(t)
+	r.ConfigResetStat(t.Context())
 	var clients sync.WaitGroup
 	var replies sync.Map
 	for range 10 {
@@ -62,6 +63,9 @@ func TestTenClientsCountToAHundred(t *testing.T) {
 	clients.Wait()
 	if hits := r.Get(t.Context(), "hits").Val(); hits != "100" {
 		t.Error("the counter is ", hits)
+	}
+	if calls := r.Info(t.Context(), "commandstats").Val(); !strings.Contains(calls, "cmdstat_lock.commit:calls=100,") {
+		t.Error("not every write is a commit: ", calls)
 	}
 }
 

@@ -1,4 +1,4 @@
-//! Books a seat while holding a lock. LOCK.GUARD reads and writes only if the lock is still held.
+//! Books a seat while holding a lock. `guard` reads and `commit` writes only if it is still held.
 use redis_lock_client::{Client, Error, Hold, redis};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};

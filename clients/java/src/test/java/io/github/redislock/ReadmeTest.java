@@ -60,6 +60,7 @@ class ReadmeTest extends Scene {
 
         assertEquals("3", price);
         assertEquals("invoice", server.redis().lpop("printers:jobs"));
+        assertEquals(1, server.calls("lock.commit"));
         assertTrue(booking.get().token() > 0);
     }
 
