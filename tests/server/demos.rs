@@ -60,6 +60,8 @@ fn clients_that_acquire_two_locks_in_one_step_do_not_deadlock() {
     let in_one_step = transfer(transfers::Mode::InOneStep);
     assert_eq!([one_by_one.money, in_one_step.money], [transfers::MONEY; 2]);
     assert!(in_one_step.transfers > one_by_one.transfers, "{}", in_one_step.transfers);
+    let commands = server.client().text("INFO commandstats");
+    assert!(commands.contains("cmdstat_lock.commit:"), "a failover could lose a guarded transfer");
     assert_eq!(server.client().number("DBSIZE"), 0, "the demo leaves nothing behind");
     server.assert_healthy();
 }
