@@ -178,6 +178,17 @@ def test_a_loss_hides_no_outcome_that_the_work_has_caught(site: Site, holder: Ho
     ask(alice, "done", "lost")
 
 
+@each_client
+def test_an_outage_hides_no_outcome_that_the_work_has_caught(site: Site, holder: Holder) -> None:
+    proxy = site.add_proxy()
+    alice = holder.start(site, proxy.port, Settings(timeout=LOSS_TIMEOUT_S))
+    ask(alice, "lock b", "held")
+    proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+    ask(alice, f"commit {INCR}", "unconfirmed")
+    proxy.refuse()
+    ask(alice, "done", "unconfirmed")
+
+
 def test_the_frameworks_hide_no_outcome_when_they_release_by_themselves(site: Site, suite: str) -> None:
     proxy = site.add_proxy()
     code = rf"""
