@@ -37,6 +37,7 @@ jobs:
         with:
           name: dist
           path: target/dist
+          overwrite: true # a failed try can have left one
   publish:
     if: github.event_name == 'push'
     needs: [test, build]
@@ -72,9 +73,13 @@ jobs:
           publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
           publish -t "$image:$version" -t "$image:latest"
           publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.8-alpine
-      - run: |
-          notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${GITHUB_REF_NAME#v}\`."
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "$notes" ./*
+      - name: Publish the files, also if an earlier try has left a draft
+        run: |
+          tag=$GITHUB_REF_NAME
+          notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${tag#v}\`."
+          gh release view "$tag" >/dev/null || gh release create "$tag" --draft --verify-tag --notes "$notes"
+          gh release upload "$tag" --clobber ./*
+          gh release edit "$tag" --draft=false
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
