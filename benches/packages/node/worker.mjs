@@ -2,6 +2,7 @@
 
 import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
+import { createClient } from 'redis';
 import { Locks } from 'redis-lock-client';
 import Redlock from 'redlock';
 import { crowd } from './crowd.mjs';
@@ -18,15 +19,25 @@ import { turns } from './turns.mjs';
  */
 
 const TTL_MS = 30_000;
-const [side, port, key, callers, work, workload] = process.argv.slice(2);
+const [name, side, port, key, callers, work, workload] = process.argv.slice(2);
 if (side !== 'ours' && side !== 'peer') throw new Error(`There is no lock '${side}'.`);
 const prepare = new Map(Object.entries({ turns, crowd, held })).get(workload);
 if (!prepare) throw new Error(`There is no workload '${workload}'.`);
-const redis = new Redis(Number(port), '127.0.0.1');
-const locks = side === 'ours' ? new Locks(redis) : new Redlock([redis], { retryCount: -1 });
+const { locks, close } = await connect();
 const serve = prepare({ locks, key, ttlMs: TTL_MS, callers: Number(callers), work: Number(work) });
 
 for await (const line of createInterface({ input: process.stdin })) {
   console.log(JSON.stringify(await serve(Number(line))));
 }
-redis.disconnect();
+close();
+
+/** @returns {Promise<{ locks: Locks | Redlock, close: () => void }>} */
+async function connect() {
+  if (name === 'node-redis' && side === 'ours') {
+    const client = await createClient({ url: `redis://127.0.0.1:${port}` }).connect();
+    return { locks: new Locks(client), close: () => client.destroy() };
+  }
+  const redis = new Redis(Number(port), '127.0.0.1');
+  const locks = side === 'ours' ? new Locks(redis) : new Redlock([redis], { retryCount: -1 });
+  return { locks, close: () => redis.disconnect() };
+}

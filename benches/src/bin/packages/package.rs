@@ -17,7 +17,7 @@ pub struct Package {
 
 const ALL: &[Topic] = &[Topic::Turns, Topic::Free, Topic::Crowd, Topic::Confirmed, Topic::Held];
 
-pub const PACKAGES: [Package; 9] = [
+pub const PACKAGES: [Package; 11] = [
     Package {
         name: "Python",
         peer: "redis-py",
@@ -55,6 +55,15 @@ pub const PACKAGES: [Package; 9] = [
         crowd_warm_up_seconds: 4,
     },
     Package {
+        name: "TypeScript, node-redis",
+        peer: "redlock 5",
+        language: "node",
+        worker: "node-redis",
+        tables: &[Topic::Crowd],
+        warm_up: 2.0,
+        crowd_warm_up_seconds: 4,
+    },
+    Package {
         name: "Java",
         peer: "Redisson 4.8 `RLock`",
         language: "java",
@@ -87,6 +96,15 @@ pub const PACKAGES: [Package; 9] = [
         peer: "rueidislock 1.0",
         language: "go",
         worker: "go-pool",
+        tables: &[Topic::Crowd],
+        warm_up: 0.3,
+        crowd_warm_up_seconds: 1,
+    },
+    Package {
+        name: "Go, `AutoPipeliner`",
+        peer: "rueidislock 1.0",
+        language: "go",
+        worker: "go-pipeliner",
         tables: &[Topic::Crowd],
         warm_up: 0.3,
         crowd_warm_up_seconds: 1,
