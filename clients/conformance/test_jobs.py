@@ -171,9 +171,8 @@ def test_paused_commits_in_a_planned_failover(scene: Scene, offset_s: float) -> 
     assert scene.server.call("GET", "{k}count") == str(PAUSED_COMMITS)
 
 
-@pytest.mark.setups("single", "sentinel", "production", "cluster-production")
-@pytest.mark.load
-def test_jobs_in_a_restart(scene: Scene) -> None:
+def prepare_restart(scene: Scene) -> Callable[[], None]:
+    """Returns a fault that loses no data."""
     server = scene.server
     server.call("CONFIG", "SET", "appendfsync", "always", "appendonly", "yes")
 
@@ -187,7 +186,13 @@ def test_jobs_in_a_restart(scene: Scene) -> None:
         assert server.start("--appendonly", "yes", "--appendfsync", "always")
 
     eventually("the AOF is complete", has_aof)
-    assert not work_through(scene, restart)
+    return restart
+
+
+@pytest.mark.setups("single", "sentinel", "production", "cluster-production")
+@pytest.mark.load
+def test_jobs_in_a_restart(scene: Scene) -> None:
+    assert not work_through(scene, prepare_restart(scene))
 
 
 @pytest.mark.setups("cluster", "cluster-production")

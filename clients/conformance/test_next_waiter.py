@@ -9,11 +9,14 @@ import time
 from functools import partial
 
 import pytest
+from pipeliner import needs_subscription
 from processes import Process
 from proxy import Proxy
 from scene import LONG, Scene, acquire, expect_crowd, expect_loss, finish, release, start_crowd
 from servers import PATIENCE_S, RELEASED, eventually
 from setups import Cluster, Sentinel, wait_for_link
+
+pytestmark = needs_subscription  # Only a message tells a waiter that it is first.
 
 BLOCK = rb"\nBLOCK\r"
 MOST_BLOCKED = 8

@@ -13,7 +13,7 @@ import pytest
 import replies
 from proxy import Refusals
 from replies import SENTENCES
-from scene import Scene, acquire, release
+from scene import CLOSING_S, Scene, acquire, release
 from servers import Server, eventually
 from setups import HOST, SLOT, Cluster, Sentinel, Single, succeeds, wait_for_link
 
@@ -117,7 +117,7 @@ def test_write_is_repeated_if_it_was_never_sent(scene: Scene) -> None:
     writer = Writer(scene)
     for verb in VERBS:
         writer.proxy.refuse()
-        time.sleep(1)  # The worker notices that its connections have closed.
+        time.sleep(CLOSING_S)
         writer.begin(verb)
         time.sleep(0.5)
         writer.proxy.listen()

@@ -4,10 +4,11 @@ import time
 
 import pytest
 from crowd import Crowd
+from pipeliner import IS_PIPELINER
 from processes import Process
 from proxy import Refusals
 from replies import SENTENCES
-from scene import LONG, Scene, acquire, send
+from scene import CLOSING_S, EXTENDED, LONG, Scene, acquire, send
 from servers import eventually
 from setups import HOST, SLOT
 
@@ -20,10 +21,10 @@ HOLDERS = 40
 OPENINGS_A_SECOND = 60  # for guards, extensions and the subscription together
 
 
-def holder_behind(scene: Scene, refusals: Refusals) -> Process:
+def holder_behind(scene: Scene, refusals: Refusals, ttl: int = LONG) -> Process:
     scene.setup.reroute().rewrite = refusals
     worker = scene.worker()
-    acquire(worker)
+    acquire(worker, ttl=ttl)
     return worker
 
 
@@ -76,7 +77,8 @@ def test_slow_read_is_not_repeated(scene: Scene) -> None:
 @pytest.mark.parametrize("ending", ["loss", "release", "close"])
 def test_repeats_end_with_the_hold(scene: Scene, ending: str) -> None:
     refusals = Refusals(b"LOCK.COMMIT")
-    worker = holder_behind(scene, refusals)
+    # With the pipeliner, an extension must find the loss before the repeats end.
+    worker = holder_behind(scene, refusals, ttl=EXTENDED if IS_PIPELINER else LONG)
     refusals.begin(SENTENCES["TRYAGAIN"], FOR_EVER)
     start = time.monotonic()
     worker.send("send commit INCR {k}count")
@@ -131,7 +133,7 @@ def test_commit_that_was_never_sent_is_not_unconfirmed(scene: Scene) -> None:
     worker = scene.worker()
     acquire(worker)
     scene.server.kill()
-    time.sleep(1)
+    time.sleep(CLOSING_S)
     start = time.monotonic()
     send(worker, "commit INCR {k}count", "error")
     assert MAX_REPEAT_TIME_S - 3 < worker.at - start < MAX_REPEAT_TIME_S + 4

@@ -1,0 +1,15 @@
+"""Go's worker with go-redis's full-duplex AutoPipeliner, which is for one server without confirmed grants.
+
+The package then sends all commands on one connection, and has no subscription. A scenario that tests the further
+connections has one of the marks below. A scenario that only expects something else asks IS_PIPELINER.
+"""
+
+import os
+import shlex
+
+import pytest
+
+IS_PIPELINER = "pipeliner=1" in shlex.split(os.environ["WORKER"])
+
+needs_subscription = pytest.mark.skipif(IS_PIPELINER, reason="With the pipeliner, the package has no subscription.")
+needs_several_connections = pytest.mark.skipif(IS_PIPELINER, reason="With the pipeliner, no command passes another.")
