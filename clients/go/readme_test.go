@@ -15,6 +15,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
+
+func oneLine(code string) string { return strings.Join(strings.Fields(code), " ") }
+
 func TestThisFileHasEachExampleOfTheReadme(t *testing.T) {
 	page, err := os.ReadFile("README.md")
 	check(t, err)
@@ -25,12 +29,22 @@ func TestThisFileHasEachExampleOfTheReadme(t *testing.T) {
 		`"redis-1:6379"`, "node.address",
 		`"mymaster"`, `"main"`,
 	)
-	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	blocks := goBlock.FindAllStringSubmatch(string(page), -1)
 	for _, block := range blocks[1:] {
-		if !strings.Contains(words(string(source)), words(ourServers.Replace(block[1]))) {
+		if !strings.Contains(oneLine(string(source)), oneLine(ourServers.Replace(block[1]))) {
 			t.Error(block[1])
 		}
+	}
+}
+
+func TestTheWorkerUsesThePipelinerAsLimitsShows(t *testing.T) {
+	page, err := os.ReadFile("../LIMITS.md")
+	check(t, err)
+	source, err := os.ReadFile("internal/worker/pipeliner.go")
+	check(t, err)
+	sample := goBlock.FindStringSubmatch(string(page))[1]
+	if !strings.Contains(oneLine(string(source)), oneLine(sample)) {
+		t.Error(sample)
 	}
 }
 
