@@ -54,39 +54,40 @@ fn assert_said(words: &str) {
 
 #[test]
 fn the_readme_has_the_measured_waits() {
-    let crowd = Table::under("Waiting for one lock");
-    let wait_ms = |way| crowd.figure(way, "longest wait, ms");
-    assert_said(&format!(
-        ": {} ms with LOCK.ACQUIRE, and {:.0} to {:.0} seconds with SET NX",
-        wait_ms("BLOCK"),
-        wait_ms("pub/sub") / 1e3,
-        wait_ms("back-off") / 1e3
-    ));
-
     let packages = Table::under("The packages");
     let (_, ours_ms) = packages.range("longest wait at 2 ms, ms", OURS);
     let (best_ms, worst_ms) = packages.range("longest wait at 2 ms, ms", PEER);
-    assert_said(&format!("the longest wait is {:.1} s", ours_ms / 1e3));
-    assert_said(&format!("it is {:.1} to {:.1} s", best_ms / 1e3, worst_ms / 1e3));
+    assert_said(&format!("a longest wait of {:.1} s", ours_ms / 1e3));
+    assert_said(&format!("against {:.1} to {:.1} s", best_ms / 1e3, worst_ms / 1e3));
 }
 
 #[test]
 fn the_readme_has_the_measured_costs_of_a_free_lock() {
     let server = Table::under("Beside the server's own commands");
     let ratio = |row| server.figure(row, "as the packages send it");
-    assert_said(&format!("the server {:.2} times the CPU time", ratio("no pipeline")));
-    assert_said(&format!("or {:.2} times in a pipeline", ratio("in a pipeline")));
-    assert_said(&format!("needs {:.1} times the memory", ratio("memory")));
+    assert_said(&format!("| {:.2} times the CPU time", ratio("no pipeline")));
+    assert_said(&format!("({:.2} in a pipeline)", ratio("in a pipeline")));
+    assert_said(&format!(", {:.1} times the memory", ratio("memory")));
 
     let packages = Table::under("A free lock");
     let (_, worst_ratio) = packages.range("ratio of time", OURS);
     let (_, worst_gap_us) = packages.range("gap, µs", OURS);
     assert_said(&format!("up to {worst_ratio:.1} times as long"));
     assert_said(&format!("or {worst_gap_us} µs more"));
+}
 
+#[test]
+fn the_readme_has_the_measured_ratios_of_crowds() {
     let crowd = Table::under("Callers on different keys");
-    assert_said(&format!("TypeScript gets {:.2} times", crowd.figure("TypeScript", "ratio")));
-    assert_said(&format!("Go gets {:.2} times", crowd.figure("| Go | rueidislock", "ratio")));
+    let ratio = |row| crowd.figure(row, "ratio");
+    assert_said(&format!("redlock | {:.2} times", ratio("Node 24, ioredis")));
+    assert_said(&format!("rueidislock | {:.2} times", ratio("| Go | rueidislock")));
+    assert_said(&format!("{:.2} with [a pipeliner]", ratio("AutoPipeliner")));
+
+    let page = read("benches/RESULTS.md");
+    let (_, rest) = page.split_once("Node 20 with ioredis has a ratio of ").expect("a sentence");
+    let (slow_ratio, _) = rest.split_once(".\n").expect("its end");
+    assert_said(&format!("{slow_ratio} on slow cores"));
 }
 
 #[test]
@@ -94,7 +95,7 @@ fn the_readme_has_the_measured_comparisons_with_etcd() {
     let grants = Table::under("Confirmed grants");
     let rate = |clients, way| grants.figure(&format!("| {clients} | {way}"), "locks per second");
     let ratio = |clients| rate(clients, "`confirm-grants yes`") / rate(clients, "etcd");
-    assert_said(&format!("give {:.0} to {:.0} times as many locks", ratio(1), ratio(16)));
+    assert_said(&format!("| {:.0} to {:.0} times the locks", ratio(1), ratio(16)));
 
     let events = Table::under("Time without new locks");
     // The formatter would round 1.15 down, because its binary form is a little smaller.

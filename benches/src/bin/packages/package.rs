@@ -105,7 +105,7 @@ pub const PACKAGES: [Package; 11] = [
         peer: "rueidislock 1.0",
         language: "go",
         worker: "go-pipeliner",
-        tables: &[Topic::Crowd],
+        tables: &[Topic::Crowd, Topic::Confirmed],
         warm_up: 0.3,
         crowd_warm_up_seconds: 1,
     },
