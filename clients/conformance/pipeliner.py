@@ -10,6 +10,7 @@ import shlex
 import pytest
 
 IS_PIPELINER = "pipeliner=1" in shlex.split(os.environ["WORKER"])
+PIPELINER_SETUPS = "single", "distant"
 
-needs_subscription = pytest.mark.skipif(IS_PIPELINER, reason="With the pipeliner, the package has no subscription.")
-needs_several_connections = pytest.mark.skipif(IS_PIPELINER, reason="With the pipeliner, no command passes another.")
+needs_subscription = pytest.mark.no_pipeliner("With the pipeliner, the package has no subscription.")
+needs_several_connections = pytest.mark.no_pipeliner("With the pipeliner, no command passes another.")

@@ -4,14 +4,13 @@ import re
 import time
 
 import pytest
-from pipeliner import IS_PIPELINER
 from scene import CLOSING_S, EXPIRING, Scene, acquire, expect_crowd, expect_loss, send, start_crowd
 from servers import eventually
 from setups import HOST, replicate, wait_for_link
 from test_jobs import prepare_restart, work_through
 from test_repeats import MAX_REPEAT_TIME_S
 
-pytestmark = pytest.mark.skipif(not IS_PIPELINER, reason="is only for Go's worker with the pipeliner")
+pytestmark = pytest.mark.pipeliner
 
 
 @pytest.mark.setups("single")
@@ -32,7 +31,7 @@ def test_pipeliner_polls_on_one_connection(scene: Scene) -> None:
 
 @pytest.mark.setups("single")
 def test_pipeliner_stays_with_a_demoted_master(scene: Scene) -> None:
-    """A plain client drops its connection after READONLY."""
+    """A pool drops its connection after READONLY."""
     old = scene.server
     new = scene.setup.start(f"replicaof {HOST} {old.port}")
     wait_for_link(new)
@@ -46,7 +45,7 @@ def test_pipeliner_stays_with_a_demoted_master(scene: Scene) -> None:
 
 @pytest.mark.setups("distant")
 def test_pipeliner_writes_to_a_closed_tls_connection(scene: Scene) -> None:
-    """With a plain client, the package sends PING first."""
+    """With a pool, the package sends PING first."""
     worker = scene.worker()
     acquire(worker)
     scene.server.call("CLIENT", "KILL", "USER", scene.setup.user)
