@@ -48,7 +48,16 @@ jobs:
       packages: write
     env:
       IMAGE: ${{ vars.IMAGE || format('ghcr.io/{0}', github.repository) }}
+      GH_REPO: ${{ github.repository }}
     steps:
+      # A second build gives other binaries, and users may have pinned the checksums of the first.
+      - name: Find out whether an earlier try has published the release
+        id: release
+        run: |
+          is_draft=$(gh release view "$GITHUB_REF_NAME" --json isDraft -q .isDraft) || is_draft=missing
+          echo "is_draft=$is_draft" >>"$GITHUB_OUTPUT"
+        env:
+          GH_TOKEN: ${{ github.token }}
       - uses: actions/download-artifact@v5
         with:
           name: dist
@@ -67,6 +76,7 @@ jobs:
           username: ${{ vars.REGISTRY_USER }}
           password: ${{ secrets.REGISTRY_TOKEN }}
       - name: Publish the images, with the files that the job build has tested
+        if: steps.release.outputs.is_draft != 'false'
         run: |
           image=${IMAGE,,} # an account can have capitals, but an image cannot
           version=${GITHUB_REF_NAME#v}
@@ -74,15 +84,16 @@ jobs:
           publish -t "$image:$version" -t "$image:latest"
           publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.8-alpine
       - name: Publish the files, also if an earlier try has left a draft
+        if: steps.release.outputs.is_draft != 'false'
         run: |
           tag=$GITHUB_REF_NAME
           notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${tag#v}\`."
           gh release view "$tag" >/dev/null || gh release create "$tag" --draft --verify-tag --notes "$notes"
+          test "$(gh release view "$tag" --json isDraft -q .isDraft)" = true # The first step can have met an outage.
           gh release upload "$tag" --clobber ./*
           gh release edit "$tag" --draft=false
         env:
           GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
   # No registry takes a version back, so these jobs come last.
   go:
     needs: publish
