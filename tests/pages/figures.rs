@@ -86,7 +86,7 @@ fn the_readme_has_the_measured_ratios_of_crowds() {
 
     let page = read("benches/RESULTS.md");
     let (_, rest) = page.split_once("Node 20 with ioredis has a ratio of ").expect("a sentence");
-    let (slow_ratio, _) = rest.split_once(".\n").expect("its end");
+    let (slow_ratio, _) = rest.split_once(" in four runs").expect("its end");
     assert_said(&format!("{slow_ratio} on slow cores"));
 }
 
