@@ -25,6 +25,11 @@ export async function obviousCalls(locks: Locks, memory: MemoryLocks, committer:
   return memory.acquire('k');
 }
 
+export async function predicate(locks: Locks, keys: string[]): Promise<Hold[]> {
+  const tries = await Promise.all(keys.map((key) => locks.acquire(key).catch(() => null)));
+  return tries.filter((hold): hold is CommittingHold => hold !== null);
+}
+
 // These fakes, mocks and subclasses know neither CommittingHold nor Commands.
 
 export const fakeHold: Hold = {
