@@ -13,6 +13,7 @@ from conftest import LONG
 from opentelemetry.instrumentation.redis import RedisInstrumentor
 from servers import Server, eventually
 from setups import HOST, Single
+from wrapt import FunctionWrapper
 
 from redislock import AsyncLocks, Locks
 
@@ -79,9 +80,14 @@ async def test_opentelemetry_traces_only_the_program(
 
 def test_a_tracer_of_valkey_sees_no_lookup(sentinel: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """OpenTelemetry's instrumentation for Redis leaves valkey-py alone."""
+
+    def trace(method: Callable[..., Any], _client: object, words: Any, options: Any) -> Any:
+        commands.append(words[0])
+        return method(*words, **options)
+
     commands: list[str] = []
     for library in valkey, valkey.asyncio:
-        monkeypatch.setattr(library.Valkey, "execute_command", watched(library.Valkey.execute_command, commands))
+        monkeypatch.setattr(library.Valkey, "execute_command", FunctionWrapper(library.Valkey.execute_command, trace))
         with closing(Locks(client_of(library, sentinel), ttl=LONG)) as locks:
             locks.acquire("k").release()
     assert not commands
@@ -109,6 +115,21 @@ def test_an_override_sees_the_lookups(sentinel: Server, instrumentor: RedisInstr
         with closing(Locks(manager.master_for("main"), ttl=LONG)) as locks:
             locks.acquire("k").release()
         assert "SENTINEL MASTERS" in commands
+
+
+@pytest.mark.parametrize("is_traced", [False, True])
+def test_a_decorator_of_the_program_sees_the_lookups(
+    sentinel: Server, instrumentor: RedisInstrumentor, monkeypatch: pytest.MonkeyPatch, is_traced: bool
+) -> None:
+    """Such a decorator can map the addresses that the sentinels announce."""
+    commands: list[str] = []
+    monkeypatch.setattr(redis.Redis, "execute_command", watched(redis.Redis.execute_command, commands))
+    if is_traced:
+        instrumentor.instrument()
+    with closing(Locks(client_of(redis, sentinel), ttl=LONG)) as locks:
+        locks.acquire("k").release()
+    instrumentor.uninstrument()  # It must restore the decorator before monkeypatch removes that.
+    assert "SENTINEL MASTERS" in commands
 
 
 def test_a_later_mock_gets_the_lookups(sentinel: Server, instrumentor: RedisInstrumentor) -> None:
