@@ -51,10 +51,13 @@ jobs:
       GH_REPO: ${{ github.repository }}
     steps:
       # A second build gives other binaries, and users may have pinned the checksums of the first.
-      - name: Find out whether an earlier try has published the release
+      - name: Create a draft, unless an earlier try has left one or has published the release
         id: release
         run: |
-          is_draft=$(gh release view "$GITHUB_REF_NAME" --json isDraft -q .isDraft) || is_draft=missing
+          tag=$GITHUB_REF_NAME
+          notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${tag#v}\`."
+          gh release view "$tag" >/dev/null || gh release create "$tag" --draft --verify-tag --notes "$notes"
+          is_draft=$(gh release view "$tag" --json isDraft -q .isDraft)
           echo "is_draft=$is_draft" >>"$GITHUB_OUTPUT"
         env:
           GH_TOKEN: ${{ github.token }}
@@ -76,22 +79,18 @@ jobs:
           username: ${{ vars.REGISTRY_USER }}
           password: ${{ secrets.REGISTRY_TOKEN }}
       - name: Publish the images, with the files that the job build has tested
-        if: steps.release.outputs.is_draft != 'false'
+        if: steps.release.outputs.is_draft == 'true'
         run: |
           image=${IMAGE,,} # an account can have capitals, but an image cannot
           version=${GITHUB_REF_NAME#v}
           publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
           publish -t "$image:$version" -t "$image:latest"
           publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.8-alpine
-      - name: Publish the files, also if an earlier try has left a draft
-        if: steps.release.outputs.is_draft != 'false'
+      - name: Publish the files
+        if: steps.release.outputs.is_draft == 'true'
         run: |
-          tag=$GITHUB_REF_NAME
-          notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${tag#v}\`."
-          gh release view "$tag" >/dev/null || gh release create "$tag" --draft --verify-tag --notes "$notes"
-          test "$(gh release view "$tag" --json isDraft -q .isDraft)" = true # The first step can have met an outage.
-          gh release upload "$tag" --clobber ./*
-          gh release edit "$tag" --draft=false
+          gh release upload "$GITHUB_REF_NAME" --clobber ./*
+          gh release edit "$GITHUB_REF_NAME" --draft=false
         env:
           GH_TOKEN: ${{ github.token }}
   # No registry takes a version back, so these jobs come last.
