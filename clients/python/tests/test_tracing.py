@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from functools import partial, wraps
+from functools import partial, update_wrapper, wraps
 from typing import Any
 from unittest.mock import Mock, patch
 
@@ -117,13 +117,28 @@ def test_an_override_sees_the_lookups(sentinel: Server, instrumentor: RedisInstr
         assert "SENTINEL MASTERS" in commands
 
 
+class Watched:
+    """Does the same as `watched`, but is no function."""
+
+    def __init__(self, method: Callable[..., Any], commands: list[str]) -> None:
+        update_wrapper(self, method)
+        self._watch = watched(method, commands)
+
+    def __get__(self, client: Any, _owner: type) -> Any:
+        return self if client is None else partial(self._watch, client)
+
+    def __call__(self, *words: Any, **options: Any) -> Any:
+        return self._watch(*words, **options)
+
+
+@pytest.mark.parametrize("decorator", [watched, Watched])
 @pytest.mark.parametrize("is_traced", [False, True])
 def test_a_decorator_of_the_program_sees_the_lookups(
-    sentinel: Server, instrumentor: RedisInstrumentor, monkeypatch: pytest.MonkeyPatch, is_traced: bool
+    sentinel: Server, instrumentor: RedisInstrumentor, monkeypatch: pytest.MonkeyPatch, decorator: Any, is_traced: bool
 ) -> None:
     """Such a decorator can map the addresses that the sentinels announce."""
     commands: list[str] = []
-    monkeypatch.setattr(redis.Redis, "execute_command", watched(redis.Redis.execute_command, commands))
+    monkeypatch.setattr(redis.Redis, "execute_command", decorator(redis.Redis.execute_command, commands))
     if is_traced:
         instrumentor.instrument()
     with closing(Locks(client_of(redis, sentinel), ttl=LONG)) as locks:
