@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from functools import partial, update_wrapper, wraps
+from functools import partial, wraps
 from typing import Any
 from unittest.mock import Mock, patch
 
@@ -13,7 +13,6 @@ from conftest import LONG
 from opentelemetry.instrumentation.redis import RedisInstrumentor
 from servers import Server, eventually
 from setups import HOST, Single
-from wrapt import FunctionWrapper
 
 from redislock import AsyncLocks, Locks
 
@@ -80,14 +79,9 @@ async def test_opentelemetry_traces_only_the_program(
 
 def test_a_tracer_of_valkey_sees_no_lookup(sentinel: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """OpenTelemetry's instrumentation for Redis leaves valkey-py alone."""
-
-    def trace(method: Callable[..., Any], _client: object, words: Any, options: Any) -> Any:
-        commands.append(words[0])
-        return method(*words, **options)
-
     commands: list[str] = []
     for library in valkey, valkey.asyncio:
-        monkeypatch.setattr(library.Valkey, "execute_command", FunctionWrapper(library.Valkey.execute_command, trace))
+        monkeypatch.setattr(library.Valkey, "execute_command", watched(library.Valkey.execute_command, commands))
         with closing(Locks(client_of(library, sentinel), ttl=LONG)) as locks:
             locks.acquire("k").release()
     assert not commands
@@ -117,33 +111,18 @@ def test_an_override_sees_the_lookups(sentinel: Server, instrumentor: RedisInstr
         assert "SENTINEL MASTERS" in commands
 
 
-class Watched:
-    """Does the same as `watched`, but is no function."""
+def test_a_wrapper_without_wraps_sees_the_lookups(sentinel: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """clients/LIMITS.md advises this for a wrapper that maps addresses."""
 
-    def __init__(self, method: Callable[..., Any], commands: list[str]) -> None:
-        update_wrapper(self, method)
-        self._watch = watched(method, commands)
+    def watch(client: Any, *words: Any, **options: Any) -> Any:
+        commands.append(words[0])
+        return original(client, *words, **options)
 
-    def __get__(self, client: Any, _owner: type) -> Any:
-        return self if client is None else partial(self._watch, client)
-
-    def __call__(self, *words: Any, **options: Any) -> Any:
-        return self._watch(*words, **options)
-
-
-@pytest.mark.parametrize("decorator", [watched, Watched])
-@pytest.mark.parametrize("is_traced", [False, True])
-def test_a_decorator_of_the_program_sees_the_lookups(
-    sentinel: Server, instrumentor: RedisInstrumentor, monkeypatch: pytest.MonkeyPatch, decorator: Any, is_traced: bool
-) -> None:
-    """Such a decorator can map the addresses that the sentinels announce."""
     commands: list[str] = []
-    monkeypatch.setattr(redis.Redis, "execute_command", decorator(redis.Redis.execute_command, commands))
-    if is_traced:
-        instrumentor.instrument()
+    original: Callable[..., Any] = redis.Redis.execute_command
+    monkeypatch.setattr(redis.Redis, "execute_command", watch)
     with closing(Locks(client_of(redis, sentinel), ttl=LONG)) as locks:
         locks.acquire("k").release()
-    instrumentor.uninstrument()  # It must restore the decorator before monkeypatch removes that.
     assert "SENTINEL MASTERS" in commands
 
 
