@@ -6,8 +6,8 @@ import time
 import pytest
 from scene import CLOSING_S, EXPIRING, Scene, acquire, expect_crowd, expect_loss, send, start_crowd
 from servers import eventually
-from setups import HOST, replicate, wait_for_link
 from test_jobs import prepare_restart, work_through
+from test_outdated import prepare_failover
 from test_repeats import MAX_REPEAT_TIME_S
 
 pytestmark = pytest.mark.pipeliner
@@ -32,14 +32,9 @@ def test_pipeliner_polls_on_one_connection(scene: Scene) -> None:
 @pytest.mark.setups("single")
 def test_pipeliner_stays_with_a_demoted_master(scene: Scene) -> None:
     """A pool drops its connection after READONLY."""
-    old = scene.server
-    new = scene.setup.start(f"replicaof {HOST} {old.port}")
-    wait_for_link(new)
-    proxy = scene.setup.reroute()
+    fail_over = prepare_failover(scene, scene.setup.reroute())
     worker = scene.holder(ttl=EXPIRING)
-    replicate(old, 1)
-    proxy.target = new.port
-    old.call("FAILOVER")
+    fail_over()
     assert "READONLY" in expect_loss(worker)
 
 
