@@ -56,8 +56,12 @@ jobs:
         run: |
           tag=$GITHUB_REF_NAME
           notes="CHANGELOG.md lists the changes. The image is \`${IMAGE,,}:${tag#v}\`."
-          gh release view "$tag" >/dev/null || gh release create "$tag" --draft --verify-tag --notes "$notes"
-          is_draft=$(gh release view "$tag" --json isDraft -q .isDraft)
+          # Unlike `gh release view`, the list tells a missing release from an outage.
+          is_draft=$(gh release list --json tagName,isDraft -q ".[] | select(.tagName == \"$tag\") | .isDraft")
+          if [ -z "$is_draft" ]; then
+            gh release create "$tag" --draft --verify-tag --notes "$notes"
+            is_draft=true
+          fi
           echo "is_draft=$is_draft" >>"$GITHUB_OUTPUT"
         env:
           GH_TOKEN: ${{ github.token }}
