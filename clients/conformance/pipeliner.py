@@ -12,5 +12,5 @@ import pytest
 IS_PIPELINER = "pipeliner=1" in shlex.split(os.environ["WORKER"])
 PIPELINER_SETUPS = "single", "distant"
 
-needs_subscription = pytest.mark.no_pipeliner("With the pipeliner, the package has no subscription.")
-needs_several_connections = pytest.mark.no_pipeliner("With the pipeliner, no command passes another.")
+needs_subscription = pytest.mark.needs_pool("With the pipeliner, the package has no subscription.")
+needs_several_connections = pytest.mark.needs_pool("With the pipeliner, no command passes another.")
