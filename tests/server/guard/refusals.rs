@@ -55,6 +55,17 @@ fn a_refusal_says_why_the_command_does_not_run() {
     });
 }
 
+/// The server's own lookup takes one in a few hundred of these names for SET.
+#[test]
+fn a_name_with_a_zero_byte_is_no_command() {
+    let mut at = Transcript::start();
+    at.check("LOCK.ACQUIRE k alice 600000 -> t1");
+    let refusal = "ERR LOCK.GUARD runs plain data commands only: this server has no such command";
+    for suffix in 0..3000 {
+        at.check(&format!("LOCK.GUARD k t1 SET\0{suffix} x -> {refusal}"));
+    }
+}
+
 #[test]
 fn a_guarded_command_that_the_server_lacks_is_named() {
     alone_and_beside(|settings| {
