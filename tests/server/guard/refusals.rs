@@ -55,7 +55,7 @@ fn a_refusal_says_why_the_command_does_not_run() {
     });
 }
 
-/// The server's own lookup takes one in a few hundred of these names for SET.
+/// The server takes such a name for SET only if their hashes collide, so the test tries many names.
 #[test]
 fn a_name_with_a_zero_byte_is_no_command() {
     let mut at = Transcript::start();
