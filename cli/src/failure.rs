@@ -9,6 +9,7 @@ pub const NO_SERVER: u8 = 69;
 pub const SYSTEM: u8 = 71;
 pub const LOST: u8 = 76;
 
+#[derive(Clone)]
 pub struct Failure {
     pub code: u8,
     pub message: String,
@@ -23,6 +24,11 @@ impl Failure {
 
     pub fn usage(message: impl ToString) -> Self {
         Self::new(USAGE, message)
+    }
+
+    /// Adds a consequence or a cure to the message.
+    pub fn and(self, more: &str) -> Self {
+        Self::new(self.code, format!("{}; {more}", self.message))
     }
 }
 

@@ -3,7 +3,7 @@
 mod login;
 mod sentinels;
 
-pub use login::PASSWORD_CURE;
+pub use login::{PASSWORD_CURE, has_failed as has_failed_login, more_telling};
 
 use crate::address::{Address, Kind};
 use crate::failure::{FAILED, Failure, NO_SERVER, Result};
@@ -77,13 +77,17 @@ impl Server {
     /// Returns the replicas that are connected to this master.
     pub fn replicas(&mut self) -> Result<Vec<ConnectionInfo>> {
         let info = self.info("replication")?;
-        let replica = |number| {
-            let line: String = info.get(&format!("slave{number}"))?;
-            let field = |name| line.split(',').find_map(|it| it.strip_prefix(name));
-            Some(beside(&self.host, field("ip=")?, field("port=")?.parse().ok()?))
-        };
-        Ok((0..).map_while(replica).collect())
+        Ok(listed_replicas(&info).map(|(name, port)| beside(&self.host, &name, port)).collect())
     }
+}
+
+/// Returns the host and the port of each replica in a master's INFO.
+pub fn listed_replicas(info: &InfoDict) -> impl Iterator<Item = (String, u16)> {
+    (0..).map_while(|number| {
+        let line: String = info.get(&format!("slave{number}"))?;
+        let field = |name| line.split(',').find_map(|it| it.strip_prefix(name));
+        Some((field("ip=")?.to_owned(), field("port=")?.parse().ok()?))
+    })
 }
 
 pub fn explain(server: &str, error: &RedisError) -> Failure {

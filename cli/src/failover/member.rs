@@ -1,0 +1,159 @@
+//! One server of the group, and what it says about itself.
+
+use super::Place;
+use super::link::Link;
+use crate::failure::{FAILED, Failure, Result};
+use crate::output::time;
+use crate::server::{Server, explain, listed_replicas};
+use redis_lock_client::redis::{Cmd, ConnectionInfo, InfoDict, cmd};
+use std::collections::HashMap;
+
+/// The key of a write that the server refuses in any case.
+const PROBE_KEY: &str = "redis-lock:failover";
+
+pub struct Member {
+    pub link: Link,
+    /// The state during the checks.
+    pub at_start: State,
+}
+
+/// A reply of INFO. A server without the module lacks some fields, which then count as empty or 0.
+pub struct State(InfoDict);
+
+/// A connection to a server, as one line of CLIENT LIST.
+pub struct Client(String);
+
+impl Member {
+    pub fn visit(host: ConnectionInfo) -> Result<Self> {
+        let mut link = Link::new(host, Server::connect);
+        Ok(Self { at_start: State::read(&mut link)?, link })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.link.name
+    }
+
+    /// Returns a text that is the same under each address of the server.
+    pub fn id(&self) -> String {
+        self.at_start.id()
+    }
+
+    pub fn failure(&self, problem: &str) -> Failure {
+        Failure::new(FAILED, format!("{} {problem}", self.name()))
+    }
+
+    pub fn state(&mut self) -> Result<State> {
+        State::read(&mut self.link)
+    }
+
+    pub fn setting(&mut self, name: &str) -> Result<Vec<u8>> {
+        let mut values: HashMap<String, Vec<u8>> =
+            self.link.call(cmd("CONFIG").arg("GET").arg(name))?;
+        Ok(values.remove(name).unwrap_or_default())
+    }
+
+    /// Returns the ordinary clients, without subscribers, replicas and the server's master.
+    pub fn clients(&mut self) -> Result<Vec<Client>> {
+        let list: Vec<u8> = self.link.call(cmd("CLIENT").arg(&["LIST", "TYPE", "normal"]))?;
+        Ok(String::from_utf8_lossy(&list).lines().map(|line| Client(line.to_owned())).collect())
+    }
+
+    pub fn follow(&mut self, (host, port): &Place) -> Result {
+        self.link.call(cmd("REPLICAOF").arg(host).arg(port))
+    }
+
+    /// Writes the server's role into its file, as Sentinel does.
+    pub fn save(&mut self) -> Result {
+        if self.at_start.text("config_file").is_empty() {
+            return Ok(());
+        }
+        self.link.call(cmd("CONFIG").arg("REWRITE")).map_err(|it| {
+            let text = "CONFIG REWRITE has failed, so correct its role before its next start";
+            Failure::new(FAILED, format!("{}; {text}", it.message))
+        })
+    }
+
+    /// Fails with the error that a client's write would get. Changes nothing, because the options
+    /// contradict each other. The server finds that out only after all its other checks.
+    pub fn try_write(&mut self) -> Result {
+        match self.link.refusal(&write_probe())? {
+            Some(error) if error.detail() != Some("syntax error") => {
+                Err(explain(self.name(), &error))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+pub fn write_probe() -> Cmd {
+    cmd("SET").arg(&[PROBE_KEY, "", "NX", "XX"]).clone()
+}
+
+impl State {
+    fn read(link: &mut Link) -> Result<Self> {
+        let info: Vec<u8> = link.call(cmd("INFO").arg(&["server", "replication", "redislock"]))?;
+        Ok(Self(InfoDict::new(&String::from_utf8_lossy(&info))))
+    }
+
+    pub fn text(&self, name: &str) -> String {
+        self.0.get(name).unwrap_or_default()
+    }
+
+    fn number(&self, name: &str) -> i64 {
+        self.0.get(name).unwrap_or_default()
+    }
+
+    pub fn id(&self) -> String {
+        self.text("run_id")
+    }
+
+    pub fn is_master(&self) -> bool {
+        self.text("role") == "master"
+    }
+
+    /// Returns the master of a replica.
+    pub fn master(&self) -> Option<Place> {
+        Some((self.0.get("master_host")?, self.0.get("master_port")?))
+    }
+
+    /// Returns the connected replicas. A backup tool has the port 0, and is left out.
+    pub fn replicas(&self) -> Vec<Place> {
+        listed_replicas(&self.0).filter(|(_, port)| *port != 0).collect()
+    }
+
+    /// Returns whether this replica is connected to `master`, and has loaded its data.
+    pub fn follows(&self, master: &Self) -> bool {
+        self.text("master_link_status") == "up"
+            && self.text("master_replid") == master.text("master_replid")
+    }
+
+    /// Returns whether this server has all that `master` has written.
+    pub fn has_all_of(&self, master: &Self) -> bool {
+        let offset = master.number("master_repl_offset");
+        match self.is_master() {
+            // A promoted replica remembers the first offset that its former master has not sent.
+            true => self.number("second_repl_offset") > offset,
+            false => self.follows(master) && self.number("slave_repl_offset") >= offset,
+        }
+    }
+
+    /// Returns the reason for which another server must not stop yet. A failover now could cost
+    /// holders their locks, as "When the next server may stop" in docs/FAILOVER.md explains.
+    pub fn unrecovered(&self) -> Option<String> {
+        let gap_ms = self.number("redislock_gap_left_ms");
+        if gap_ms > 0 {
+            Some(format!("has a gap for up to {}, so it may lack locks", time(gap_ms)))
+        } else if self.number("redislock_note_pages") > 0 {
+            Some("still has notes of locks that it has dropped".to_owned())
+        } else {
+            None
+        }
+    }
+}
+
+impl Client {
+    pub fn field(&self, name: &str) -> &str {
+        let value = |pair| str::strip_prefix(pair, name)?.strip_prefix('=');
+        self.0.split(' ').find_map(value).unwrap_or_default()
+    }
+}

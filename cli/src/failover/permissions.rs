@@ -1,0 +1,109 @@
+//! Finds the commands and logins that a server would refuse halfway through the failover.
+
+use super::group::Group;
+use super::link::refusal;
+use super::member::{Member, write_probe};
+use crate::failure::Result;
+use crate::server::{Server, explain, has_failed_login};
+use redis_lock_client::redis::{Cmd, RedisConnectionInfo, cmd};
+use std::collections::BTreeSet;
+
+/// The commands that the program sends to each server.
+const OF_ALL: [&str; 2] = ["REPLICAOF host 1", "CONFIG REWRITE"];
+/// The further commands that it sends to the master.
+const OF_MASTER: [&str; 5] = [
+    "CLIENT PAUSE 1 WRITE",
+    "CLIENT UNPAUSE",
+    "CLIENT KILL ID 0",
+    "CONFIG GET repl-ping-replica-period",
+    "CONFIG SET repl-ping-replica-period 1",
+];
+/// A sentinel promotes a replica with these commands, and SLAVEOF or REPLICAOF. They are one
+/// transaction, so each refusal stops all.
+const OF_SENTINEL: [&str; 4] = ["MULTI", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"];
+
+pub fn check_master(master: &mut Member) -> Result {
+    rehearse(master, OF_ALL.into_iter().chain(OF_MASTER).map(command).collect())
+}
+
+pub fn check_replica(replica: &mut Member) -> Result {
+    rehearse(replica, OF_ALL.into_iter().map(command).chain([write_probe()]).collect())?;
+    check_sentinel_users(replica)
+}
+
+fn command(line: &str) -> Cmd {
+    Cmd::new().arg(Vec::from_iter(line.split(' '))).clone()
+}
+
+/// A transaction checks the name and the permission of each command, and DISCARD runs none of them.
+fn rehearse(server: &mut Member, commands: Vec<Cmd>) -> Result {
+    let errors = server.link.exchange(|connection| {
+        // The commands would run if they followed a refused MULTI, so they are no pipeline.
+        cmd("MULTI").exec(connection)?;
+        let mut errors = Vec::new();
+        for command in &commands {
+            errors.extend(refusal(command, connection)?);
+        }
+        cmd("DISCARD").exec(connection)?;
+        Ok(errors)
+    })?;
+    // Other errors, such as OOM and READONLY, come after the checks that matter here.
+    match errors.iter().find(|error| matches!(error.code(), Some("NOPERM" | "ERR"))) {
+        Some(error) => Err(explain(server.name(), error)),
+        None => Ok(()),
+    }
+}
+
+/// A sentinel ignores the replies to its commands. It would wait for the promotion in vain.
+fn check_sentinel_users(replica: &mut Member) -> Result {
+    let clients = replica.clients()?;
+    let of_sentinels = clients.iter().filter(|it| it.field("name").starts_with("sentinel-"));
+    for user in BTreeSet::from_iter(of_sentinels.map(|it| it.field("user"))) {
+        let mut is_denied = |line: &str| {
+            let words = Vec::from_iter(line.split(' '));
+            // An error tells nothing: the program may lack this permission, or the command another name.
+            let verdict =
+                replica.link.call::<String>(cmd("ACL").arg("DRYRUN").arg(user).arg(words));
+            verdict.is_ok_and(|it| it != "OK")
+        };
+        let denied = match is_denied("SLAVEOF NO ONE") && is_denied("REPLICAOF NO ONE") {
+            true => Some("SLAVEOF"),
+            false => OF_SENTINEL.into_iter().find(|line| is_denied(line)),
+        };
+        if let Some(line) = denied {
+            return Err(replica.failure(&format!("forbids {line} to the sentinels' user '{user}'")));
+        }
+    }
+    Ok(())
+}
+
+/// Tries each server's `masteruser` and `masterauth` on each replica that may become its master.
+/// A master that has never been a replica often lacks them.
+pub fn check_replication_logins(group: &mut Group) -> Result {
+    let candidates = Vec::from_iter(group.replicas.iter().map(|it| it.link.host().clone()));
+    for member in group.members() {
+        let Some(login) = replication_login(member)? else { continue };
+        for host in candidates.iter().filter(|it| it.addr() != member.link.host().addr()) {
+            let outcome = Server::connect(&host.clone().set_redis_settings(login.clone()));
+            if outcome.is_err_and(|failure| has_failed_login(&failure)) {
+                let cure = "correct its masteruser and masterauth";
+                let problem = format!("could not log in to {} as its replica: {cure}", host.addr());
+                return Err(member.failure(&problem));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns `None` for a login that is not UTF-8, which the program cannot send.
+fn replication_login(server: &mut Member) -> Result<Option<RedisConnectionInfo>> {
+    let user = String::from_utf8(server.setting("masteruser")?);
+    let password = String::from_utf8(server.setting("masterauth")?);
+    let login = RedisConnectionInfo::default();
+    Ok(match (user, password) {
+        (_, Ok(password)) if password.is_empty() => Some(login),
+        (Ok(user), Ok(password)) if user.is_empty() => Some(login.set_password(password)),
+        (Ok(user), Ok(password)) => Some(login.set_username(user).set_password(password)),
+        _ => None,
+    })
+}

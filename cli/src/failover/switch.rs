@@ -1,0 +1,142 @@
+//! Lets a sentinel promote a replica while the master is paused, or restores the former state.
+
+use super::Place;
+use super::group::Group;
+use super::member::State;
+use super::pause::Pause;
+use super::sentinel::Report;
+use super::sentinels::Sentinels;
+use super::stop::Stop;
+use crate::failure::{FAILED, Failure, Result};
+use std::collections::HashSet;
+use std::time::Duration;
+
+/// How long the replicas have to catch up. The packages' paused commits time out after 3 s.
+const LEVEL_TIME: Duration = Duration::from_millis(2_500);
+/// The longest pause. It lets one sentinel after another fall silent before the third succeeds.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// The sentinels name a new master, and the old one is still paused.
+pub struct Promotion {
+    pub successor: Place,
+    pub pause: Pause,
+}
+
+pub fn promote(group: &mut Group, sentinels: &mut Sentinels, stop: &Stop) -> Result<Promotion> {
+    let pause = Pause::prepare(group).map_err(|it| it.and("nothing has changed"))?;
+    let outcome = pause
+        .stop_pings(&mut group.master)
+        .and_then(|()| await_successor(group, sentinels, &pause, stop));
+    if outcome.is_err() {
+        sentinels.abort();
+    }
+    // The other sentinels will adopt the successor even if only one names it so far.
+    match (successor(group, sentinels), outcome) {
+        (Some(report), _) => Ok(Promotion { successor: report.named.clone(), pause }),
+        (None, outcome) => {
+            let cause = outcome.err().unwrap_or_else(no_successor);
+            Err(go_back(group, sentinels, &pause, cause))
+        }
+    }
+}
+
+fn no_successor() -> Failure {
+    Failure::new(FAILED, "the sentinels have named no new master in time")
+}
+
+/// A sentinel that has begun cannot be stopped safely, so this function waits for its outcome. That
+/// also holds for a failover that the sentinels begin by themselves, because the pause holds back
+/// their pings.
+fn await_successor(
+    group: &mut Group,
+    sentinels: &mut Sentinels,
+    pause: &Pause,
+    stop: &Stop,
+) -> Result {
+    // The replicas, as they were before the latest renewal of the pause.
+    let mut replicas = Vec::new();
+    while pause.length() < MAX_PAUSE {
+        let master = pause.renew(&mut group.master);
+        sentinels.refresh();
+        match successor(group, sentinels) {
+            Some(report) if is_known_widely(report, sentinels) => return Ok(()),
+            Some(_) => continue,
+            None if sentinels.are_failing_over() => {
+                replicas.clear();
+                continue;
+            }
+            None => {}
+        }
+        if !replicas.is_empty() {
+            // A sentinel that has stopped can leave a promoted replica behind.
+            if !replicas.iter().flatten().any(State::is_master) {
+                stop.check()?;
+            }
+            match check_level(group, &master?, &replicas) {
+                Ok(()) => {
+                    sentinels.ask_next()?;
+                    continue;
+                }
+                Err(failure) if pause.length() > LEVEL_TIME => return Err(failure),
+                Err(_) => {}
+            }
+        }
+        // The master knows their offsets too, but they report to it only once a second.
+        replicas = group.replicas.iter_mut().map(|replica| replica.state()).collect();
+    }
+    Err(no_successor())
+}
+
+/// Returns the report that names the latest master, if that is a new one.
+fn successor<'a>(group: &Group, sentinels: &'a Sentinels) -> Option<&'a Report> {
+    let latest = sentinels.latest().ok()?;
+    let is_new = latest.epoch() > group.epoch && !latest.names(&group.place, &group.master.id());
+    is_new.then_some(latest)
+}
+
+/// Returns whether the news survives the stop of one sentinel. If only a stopped sentinel knew the
+/// successor, the others would go on naming a server that has become a replica.
+fn is_known_widely(latest: &Report, sentinels: &Sentinels) -> bool {
+    let knows = |report: &Report| report.epoch() == latest.epoch();
+    let knowing: HashSet<_> = sentinels.reports().filter(|it| knows(it)).map(|it| &it.id).collect();
+    knowing.len() >= 2 || sentinels.reports().all(knows)
+}
+
+fn check_level(group: &Group, master: &State, replicas: &[Result<State>]) -> Result {
+    for (replica, state) in group.replicas.iter().zip(replicas) {
+        if !state.as_ref().map_err(Failure::clone)?.has_all_of(master) {
+            return Err(replica.failure("has not caught up with the paused master in time"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns `cause`, with the state in which the group is left.
+fn go_back(group: &mut Group, sentinels: &Sentinels, pause: &Pause, cause: Failure) -> Failure {
+    let master = &mut group.master;
+    // The replicas must not be led back to a master that may have lost its data.
+    if let Err(failure) = pause.renew(master) {
+        let _ = pause.end(master).and_then(|()| pause.resume_pings(master));
+        let advice = "the sentinels decide now, so run doctor";
+        return match failure.message == cause.message {
+            true => cause.and(advice),
+            false => cause.and(&failure.message).and(advice),
+        };
+    }
+    let mut steps = vec![pause.end(master), pause.resume_pings(master)];
+    for replica in &mut group.replicas {
+        let former = replica.at_start.master();
+        let has_changed = replica.state().is_ok_and(|state| state.master() != former);
+        if let Some(former) = former.filter(|_| has_changed) {
+            steps.push(replica.follow(&former).and_then(|()| replica.save()));
+        }
+    }
+    let mut failure = cause.and(&format!("{} is still the master", group.master.name()));
+    for problem in steps.into_iter().filter_map(Result::err) {
+        failure = failure.and(&problem.message);
+    }
+    for sentinel in sentinels.lost() {
+        failure = failure.and(&format!("{sentinel} may still fail over if it is only frozen"));
+    }
+    failure
+}
