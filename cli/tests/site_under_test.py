@@ -10,10 +10,9 @@ from typing import Any
 import pytest
 from processes import Process
 from proxy import Proxy, Rewrite
-from servers import ROOT, Server, eventually, free_port
+from servers import PROGRAM, ROOT, Server, eventually, free_port
 from tiers import require
 
-PROGRAM = os.environ.get("REDIS_LOCK_PROGRAM", str(ROOT / "target/debug/redis-lock"))
 # Some lines compute for seconds, and a busy machine makes them twenty times as slow.
 SHELL_LIMIT_S = 300
 

@@ -13,7 +13,7 @@ from load import repeating, writing
 from servers import MODULE, PATIENCE_S, ROOT, Server, eventually
 from setups import succeeds
 from site_under_test import Site
-from test_planned_failover import BUSY_KEYS, LEASE_MS, BusyKey, call
+from watched_group import BUSY_KEYS, LEASE_MS, BusyKey, call
 
 CHARTS = ["bitnami", "valkey"]
 

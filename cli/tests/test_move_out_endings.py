@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 from moving import DEBUG, add_frozen_replica, is_writable, output, start, start_copy
-from servers import Server
-from site_under_test import PROGRAM, Site, url
+from servers import PROGRAM, Server
+from site_under_test import Site, url
 
 
 def fence(server: Server) -> list[str]:

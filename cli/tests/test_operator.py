@@ -4,8 +4,8 @@ import json
 import re
 
 import pytest
-from servers import ROOT, eventually
-from site_under_test import PROGRAM, Site, url
+from servers import PROGRAM, ROOT, eventually
+from site_under_test import Site, url
 
 
 def ask(site: Site, key: str | bytes, *owners: str, mode: tuple[str, ...] = ()) -> None:

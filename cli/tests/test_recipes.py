@@ -10,8 +10,8 @@ from tempfile import mkdtemp
 import pytest
 import redis
 from pages import block
-from servers import PATIENCE_S, ROOT, Server, eventually
-from site_under_test import PROGRAM, SHELL_LIMIT_S, Site
+from servers import PATIENCE_S, PROGRAM, ROOT, Server, eventually
+from site_under_test import SHELL_LIMIT_S, Site
 
 RECIPES = (ROOT / "docs/RECIPES.md").read_text()
 WITH_REDIS_CLI, WITH_TAKEOVER, MASTER_CLI = re.findall(r"```sh\n(#!/bin/sh.*?)```", RECIPES, re.DOTALL)

@@ -1,5 +1,7 @@
 """The four kinds of servers on which most scenarios run. zones.py and production.py have more."""
 
+import signal
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -10,7 +12,7 @@ import redis
 from pages import acl_rules
 from processes import Process
 from proxy import Proxy
-from servers import RESERVED, Server, eventually
+from servers import PATIENCE_S, PROGRAM, RESERVED, Server, eventually
 from tls import TlsProxy
 
 HOST = "127.0.0.1"
@@ -234,41 +236,46 @@ class Sentinel(Replicated):
         (self.server,) = self.masters
         self.wait_until_ready()
 
-    def hand_over(self, once_paused: Callable[[], None] = lambda: None, lag_s: float = 0) -> None:
-        """Takes the steps of FAILOVER's script, with more patience. The old master becomes a replica.
+    def hand_over(self, once_paused: Callable[[], None] | None = None, lag_s: float = 0) -> None:
+        """Runs `redis-lock failover`. The old master becomes a replica.
 
-        The script needs `lag_s` to react when the sentinel names the new master.
+        The program needs `lag_s` more to react when the sentinel names the new master, as on a busy machine.
         """
         old = self.server
-
-        def are_level() -> bool:
-            _, offset, replicas = old.call("ROLE")
-            return [int(replica[2]) for replica in replicas] == [offset, offset]
 
         def named() -> list[Server]:
             port = int(self.sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
             return [replica for replica in self.replicas if self.public_port(replica) == port]
 
-        (period,) = old.client.config_get("repl-ping-replica-period").values()
-        old.call("CONFIG", "SET", "repl-ping-replica-period", 1_000_000)
-        old.call("CLIENT", "PAUSE", 120_000, "WRITE")
-        eventually("the replicas have all writes", are_level)
-        once_paused()
-        eventually("the failover begins", lambda: succeeds(self.sentinel, "SENTINEL", "FAILOVER", "main"))
-        self.masters = eventually("the sentinel names a replica", named)
-        (self.server,) = self.masters
+        # The program would wait only a few seconds for this.
+        eventually("the group has recovered", lambda: all(map(has_recovered, [old, *self.replicas])))
+        if once_paused:
+            old.call("CLIENT", "PAUSE", 120_000, "WRITE")  # The program ends this pause with its own.
+            once_paused()
+        program = self.start_failover()
+        self.cleanup.callback(program.kill)
+        if lag_s:
+            eventually("a replica is promoted", lambda: any(map(is_master, self.replicas)))
+            program.process.send_signal(signal.SIGSTOP)
+            eventually("the sentinel names a replica", named)
+            time.sleep(lag_s)
+            program.process.send_signal(signal.SIGCONT)
+        program.read('{"new":', 3 * PATIENCE_S)
+        assert program.wait() == 0
+        (self.server,) = self.masters = named()
         self.replicas[self.replicas.index(self.server)] = old
-        time.sleep(lag_s)
-        old.call("REPLICAOF", HOST, self.public_port(self.server))
-        for client in old.client.client_list("normal"):
-            if "b" in client["flags"] and not client["cmd"].startswith("lock."):
-                old.call("CLIENT", "KILL", "ID", client["id"])
-        old.call("CLIENT", "UNPAUSE")
-        for kind in "normal", "pubsub":
-            old.call("CLIENT", "KILL", "TYPE", kind)
-        old.call("CONFIG", "SET", "repl-ping-replica-period", period)
-        old.call("CONFIG", "REWRITE")
         self.wait_until_ready()
+
+    def start_failover(self) -> Process:
+        """Gives the program the logins of the harness. It finds the other sentinels by itself."""
+        login = self.login(is_sentinel=False)
+        user = f"{login['username']}:{login['password']}@" if login else ""
+        scheme, options = ("rediss", ["--cacert", str(login["ssl_ca_certs"])]) if login else ("redis", [])
+        environment = {
+            "REDIS_URL": f"{scheme}+sentinel://{user}{HOST}:{self.sentinel.port}/main",
+            "REDIS_SENTINEL_PASSWORD": self.sentinel.client.connection_pool.connection_kwargs["password"] or "",
+        }
+        return Process([PROGRAM, "--json", "failover", *options], env=environment, stderr=subprocess.STDOUT)
 
     def exclude(self, replica: Server) -> None:
         """Keeps the sentinel from promoting this replica."""
@@ -399,6 +406,12 @@ def succeeds(server: Server, *words: object) -> bool:
 
 def is_master(server: Server) -> bool:
     return bool(server.call("ROLE")[0] == "master")
+
+
+def has_recovered(server: Server) -> bool:
+    info = server.client.info("replication", "redislock")
+    has_link = info["role"] == "master" or info["master_link_status"] == "up"
+    return has_link and not info.get("redislock_gap_left_ms") and not info.get("redislock_note_pages")
 
 
 def wait_until_it_knows_all(sentinel: Server) -> None:

@@ -23,7 +23,7 @@ OUTAGE_S = 6
 QUICK_RESTART_S = 1
 PAUSED_COMMITS = 8
 # A package looks for the master each second. So with one of two offsets, it finds the new one during this time.
-SCRIPT_LAG_S = 0.6
+PROGRAM_LAG_S = 0.6
 
 
 class Campaign:
@@ -166,7 +166,7 @@ def test_paused_commits_in_a_planned_failover(scene: Scene, offset_s: float) -> 
             worker.send("send commit INCR {k}count")
         eventually("a commit is paused", is_paused)
 
-    scene.setup.hand_over(once_paused=commit, lag_s=SCRIPT_LAG_S)
+    scene.setup.hand_over(once_paused=commit, lag_s=PROGRAM_LAG_S)
     assert [worker.read("sent") for _ in range(PAUSED_COMMITS)] == ["ok"] * PAUSED_COMMITS
     assert scene.server.call("GET", "{k}count") == str(PAUSED_COMMITS)
 

@@ -1,7 +1,8 @@
 //! Redis Sentinel, which monitors a master and promotes a replica if the master fails.
 
 use super::config::Kind;
-use super::{Client, Config, Server, until};
+use super::{Client, Config, Server, in_repository, until};
+use std::process::Command;
 
 /// The name of the master in the configuration of the sentinels.
 pub const MASTER: &str = "mymaster";
@@ -35,6 +36,17 @@ pub fn wait_until_all_known(sentinels: &[Sentinel], replicas: usize) {
         let mut client = sentinel.client();
         until("the sentinel knows all others", || client.text("INFO sentinel").contains(&counts));
     }
+}
+
+/// Runs `redis-lock failover`, which `scripts/debug-program` builds. Panics if it fails.
+pub fn fail_over_as_planned(sentinels: &[Sentinel]) {
+    let program = std::env::var_os("REDIS_LOCK_PROGRAM");
+    let program = program.map_or_else(|| in_repository("target/debug/redis-lock"), Into::into);
+    let hosts = Vec::from_iter(sentinels.iter().map(|it| format!("127.0.0.1:{}", it.port())));
+    let address = format!("redis+sentinel://{}/{MASTER}", hosts.join(","));
+    let run = Command::new(program).args(["failover", "-u", &address]).output();
+    let run = run.expect("scripts/debug-program has built the program");
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
 }
 
 /// Asks the sentinel for the current master, and returns the port of that server.

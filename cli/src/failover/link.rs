@@ -24,11 +24,19 @@ pub struct Link {
 
 impl Link {
     pub fn new(host: ConnectionInfo, connect: fn(&ConnectionInfo) -> Result<Server>) -> Self {
+        // With CLIENT SETINFO, a connection to a frozen server would time out several times over.
+        let login = host.redis_settings().clone().set_skip_set_lib_name();
+        let host = host.set_redis_settings(login);
         Self { name: host.addr().to_string(), host, connect, connection: None }
     }
 
     pub fn host(&self) -> &ConnectionInfo {
         &self.host
+    }
+
+    /// Returns whether the latest command has got a reply.
+    pub fn is_open(&self) -> bool {
+        self.connection.is_some()
     }
 
     /// Sends a command that may run twice.

@@ -56,6 +56,10 @@ impl Sentinel {
         self.link.call_once(cmd("SENTINEL").arg(word).arg(argument))
     }
 
+    pub fn has_replied(&self) -> bool {
+        self.link.is_open()
+    }
+
     pub fn report(&mut self) -> Result<Report> {
         type Fields = HashMap<String, String>;
         // The sentinel answers these in one go, so the address fits the epoch.

@@ -183,9 +183,13 @@ impl Watched {
 
 /// Asks one sentinel again and again, until the program no longer listens.
 fn attend(mut sentinel: Sentinel, orders: &Receiver<Order>, updates: &Sender<Update>) {
-    let mut outcome = None;
+    let mut outcome: Option<Result> = None;
     loop {
-        let report = sentinel.report();
+        let report = match &outcome {
+            // A second timeout would only delay the order to the next sentinel.
+            Some(Err(failure)) if !sentinel.has_replied() => Err(failure.clone()),
+            _ => sentinel.report(),
+        };
         let silence = report.as_ref().err().cloned();
         if updates.send(Update { outcome, report }).is_err() {
             return;

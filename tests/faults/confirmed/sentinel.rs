@@ -10,7 +10,7 @@ use crate::history::Rule;
 use crate::support::config::binary;
 use crate::support::eventually::within;
 use crate::support::everyday::replicas_of;
-use crate::support::sentinel::{MASTER, fact_of, master_of};
+use crate::support::sentinel::{MASTER, fact_of, fail_over_as_planned, master_of};
 use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
 use crate::target::Target;
 use std::collections::HashMap;
@@ -104,29 +104,13 @@ impl Watched {
         self.sentinels[campaign.random.usize(..HOSTS)].client()
     }
 
-    /// Replaces the master `old` by the steps of "Planned failover" in docs/FAILOVER.md. Calls
-    /// `once_paused` when the master has stopped its writes.
+    /// Replaces the master `old` with `redis-lock failover`. Calls `once_paused` when the master has
+    /// stopped its writes.
     pub(super) fn fail_over_as_planned(&self, old: usize, once_paused: impl FnOnce()) {
-        self.hosts.order(old, "CONFIG SET repl-ping-replica-period 1000000");
+        // The program ends this pause with its own.
         self.hosts.order(old, "CLIENT PAUSE 60000 WRITE");
         once_paused();
-        until("the replicas are level", || {
-            let info = self.hosts.info(old, "replication");
-            let offset = info.lines().find_map(|line| line.strip_prefix("master_repl_offset:"));
-            info.matches(&format!("offset={},", offset.expect("an offset"))).count() == 2
-        });
-        let mut sentinel = self.sentinels[old].client();
-        let old_port = self.hosts.gates[old].port();
-        let new_port = eventually("a replica is promoted", || {
-            sentinel.try_call(&["SENTINEL", "FAILOVER", MASTER]).ok();
-            within(RETRY_AFTER, || master_of(&mut sentinel).filter(|port| *port != old_port))
-        });
-        self.hosts.order(old, &format!("REPLICAOF 127.0.0.1 {new_port}"));
-        // The page first closes the connections of other writers. The campaigns have none.
-        self.hosts.order(old, "CLIENT UNPAUSE");
-        self.hosts.order(old, "CLIENT KILL TYPE normal");
-        self.hosts.order(old, "CONFIG SET repl-ping-replica-period 1");
-        self.hosts.order(old, "CONFIG REWRITE");
+        fail_over_as_planned(&self.sentinels);
     }
 
     /// Waits until a sentinel has replaced the master `old`, which has suffered `fault`.

@@ -9,6 +9,7 @@ mod events;
 mod notes;
 mod operator;
 mod pauses;
+mod planned;
 mod site;
 mod speed;
 
@@ -43,7 +44,7 @@ struct Arguments {
     /// events, data: only those whose names contain this text
     #[arg(long, default_value = "")]
     event: String,
-    /// events, data: how often each one happens, each time to new servers
+    /// events, data, planned: how often each one happens, each time to new servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
     /// events: how many happen at the same time. Their servers are almost idle.
@@ -69,6 +70,8 @@ enum Topic {
     Notes,
     /// Two failovers and a restart beside other data
     Data,
+    /// The pause of `redis-lock failover`
+    Planned,
 }
 
 fn main() -> Result<()> {
@@ -83,6 +86,7 @@ fn main() -> Result<()> {
             Topic::Events => events::print(&arguments, etcd.as_deref())?,
             Topic::Notes => notes::print(&arguments)?,
             Topic::Data => data::print(&arguments)?,
+            Topic::Planned => planned::print(&arguments)?,
         }
         println!();
     }

@@ -4,7 +4,7 @@
 use crate::site::Site;
 use redis_lock_bench::wait;
 use redis_lock_testkit::everyday::{End, Operator, replicas_of};
-use std::process::Command;
+use redis_lock_testkit::sentinel::fail_over_as_planned;
 
 impl Operator for Site {
     fn port(&self, server: usize) -> u16 {
@@ -52,17 +52,9 @@ impl Operator for Site {
         self.await_successor(master);
     }
 
-    /// Runs the script of docs/FAILOVER.md.
     fn pause_and_fail_over(&mut self, master: usize) {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/FAILOVER.md");
-        let page = std::fs::read_to_string(page).expect("text");
-        let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
-        let script = blocks.find(|it| it.contains("CLIENT PAUSE")).expect("a script on the page");
-        let address = format!("-p {}", self.sentinels[0].port());
-        let script = script.replace("-h redis-1 -p 26379", &address);
         await_sentinels(self, master);
-        let errors = Command::new("bash").args(["-c", &script]).output().expect("bash").stderr;
-        assert!(errors.is_empty(), "{}", String::from_utf8_lossy(&errors));
+        fail_over_as_planned(&self.sentinels);
         self.await_successor(master);
     }
 

@@ -102,7 +102,7 @@ impl Site {
         Ok(master.ok_or("the master is unknown")?)
     }
 
-    /// Makes a sentinel begin a planned failover.
+    /// Makes a sentinel begin a plain failover.
     pub fn order_failover(&self) {
         self.sentinels[0].client().insist(&format!("SENTINEL FAILOVER {MASTER}"));
     }

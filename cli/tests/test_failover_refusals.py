@@ -1,0 +1,149 @@
+"""`redis-lock failover` names what stands in its way, before it changes anything."""
+
+import pytest
+from servers import Server, eventually, free_port
+from setups import has_recovered
+from site_under_test import Site, url
+from watched_group import LEASE_MS, Group
+
+CHANGES = ["client|pause", "client|kill", "config|set", "config|rewrite", "replicaof", "slaveof"]
+
+
+def refusal(group: Group, status: int, options: str = "") -> str:
+    """Returns the error, and checks that no server has got a command that changes it."""
+
+    def changes(server: Server) -> list[object]:
+        counts = server.client.info("commandstats")
+        return [counts.get(f"cmdstat_{name}", {"calls": 0})["calls"] for name in CHANGES]
+
+    before = list(map(changes, group.servers))
+    done = group.site.shell(f"redis-lock failover {options}", status)
+    assert list(map(changes, group.servers)) == before
+    assert not any("+try-failover" in (it.folder / "log").read_text() for it in group.sentinels)
+    assert done.stdout == ""
+    assert done.stderr.endswith("; nothing has changed\n")
+    return done.stderr
+
+
+def name(server: Server) -> str:
+    return f"127.0.0.1:{server.port}"
+
+
+def test_each_permission_is_checked_first(site: Site) -> None:
+    group = Group(site)
+    site.url = site.url.replace("://", "://operator:secret@")
+    of_all = ["info", "multi", "discard", "replicaof", "client|list", "config|get", "config|rewrite"]
+    of_master = [*of_all, "client|pause", "client|unpause", "client|kill", "client|setname", "config|set"]
+    rules = "on", ">secret", "~*", "+@all"
+    for server in group.servers:
+        server.call("ACL", "SETUSER", "operator", *rules)
+    for server, commands in (group.old, of_master), (group.replicas[1], [*of_all, "set"]):
+        for command in commands:
+            server.call("ACL", "SETUSER", "operator", f"-{command}")
+            error = refusal(group, 69)
+            assert f"{name(server)}: NOPERM" in error
+            assert f"'{command}'" in error
+            server.call("ACL", "SETUSER", "operator", *rules)
+
+
+@pytest.mark.parametrize("command", ["sentinel|failover", "sentinel|reset"])
+def test_the_sentinel_forbids_a_command(site: Site, command: str) -> None:
+    group = Group(site)
+    group.sentinel.call("ACL", "SETUSER", "default", f"-{command}")
+    assert f"'{command}'" in refusal(group, 69)
+
+
+def test_a_command_is_renamed(site: Site) -> None:
+    group = Group(site)
+    group.replicas[0].kill()
+    group.replicas[0] = site.add_replica("redislock.confirm-grants yes", 'rename-command DISCARD ""')
+    assert "unknown command 'DISCARD'" in refusal(group, 69)
+
+
+def test_the_sentinels_user_may_not_promote(site: Site) -> None:
+    group = Group(site, "user watcher on >secret ~* &* +@all -slaveof -replicaof")
+    group.sentinel.call("SENTINEL", "SET", "main", "auth-user", "watcher", "auth-pass", "secret")
+    group.replicas[0].call("CLIENT", "KILL", "USER", "default", "TYPE", "normal")
+    eventually("it logs in", lambda: any(it["user"] == "watcher" for it in group.replicas[0].client.client_list()))
+    assert "forbids SLAVEOF to the sentinels' user 'watcher'" in refusal(group, 1)
+
+
+def test_the_master_could_not_log_in_as_a_replica(site: Site) -> None:
+    group = Group(site)
+    for server in group.servers:
+        server.demand_password("secret")
+    for replica in group.replicas:
+        replica.call("CONFIG", "SET", "masterauth", "secret")
+    site.url = site.url.replace("://", "://:secret@")
+    error = refusal(group, 1)
+    assert f"{name(group.old)} could not log in" in error
+    assert "secret" not in error
+
+
+def test_no_replica_may_be_promoted(site: Site) -> None:
+    assert "replica-priority above 0" in refusal(Group(site, "replica-priority 0"), 1)
+
+
+def test_the_master_has_no_replica(site: Site) -> None:
+    group = Group(site)
+    for replica in group.replicas:
+        replica.kill()
+    assert f"{name(group.old)} has no replica" in refusal(group, 1)
+
+
+def test_the_master_is_down(site: Site) -> None:
+    group = Group(site)
+    group.old.kill()
+    assert name(group.old) in refusal(group, 69)
+
+
+def test_a_replica_follows_another_server(site: Site) -> None:
+    group = Group(site)
+    group.replicas[0].call("REPLICAOF", "127.0.0.1", free_port())
+    assert f"{name(group.replicas[0])} is no connected replica" in refusal(group, 1)
+
+
+def test_a_sentinel_watches_another_master(site: Site) -> None:
+    group = Group(site)
+    stranger = site.add_sentinel(f"sentinel monitor main 127.0.0.1 {site.add().port} 1")
+    site.url = url(group.sentinel, stranger, scheme="redis+sentinel") + "/main"
+    assert f"the sentinel {name(stranger)} names" in refusal(group, 1)
+
+
+def test_from_names_no_server_of_the_group(site: Site) -> None:
+    group = Group(site)
+    stranger = site.use()
+    its_replica = site.add_replica()
+    site.url = url(group.sentinel, scheme="redis+sentinel") + "/main"
+    for server in stranger, its_replica:
+        assert f"{name(server)} is neither the master" in refusal(group, 1, f"--from {name(server)}")
+    stranger.kill()
+    assert name(stranger) in refusal(group, 69, f"--from {name(stranger)}")
+
+
+@pytest.mark.parametrize("cause", ["gap", "notes"])
+def test_a_server_has_not_recovered(site: Site, cause: str) -> None:
+    """A paused master cannot tell a replica that it knows all locks."""
+    group = Group(site)
+    replica = group.replicas[0]
+    group.old.call("CLIENT", "PAUSE", LEASE_MS, "WRITE")
+    if cause == "gap":
+        replica.kill()
+        assert replica.start()
+    else:
+        replica.call("REPLICAOF", "NO", "ONE")
+        replica.call("SET", "own", 1)
+        replica.call("REPLICAOF", "127.0.0.1", group.old.port)
+    eventually("it follows", lambda: replica.client.info()["master_link_status"] == "up")
+    error = refusal(group, 1)
+    assert name(replica) in error
+    assert cause in error
+
+    # The program waits for an obstacle that ends soon.
+    looks = group.old.client.info("commandstats")["cmdstat_discard"]["calls"]
+    program = group.start_failover()
+    eventually("it looks twice", lambda: group.old.client.info("commandstats")["cmdstat_discard"]["calls"] > looks + 1)
+    assert not has_recovered(replica)
+    group.old.call("CLIENT", "UNPAUSE")
+    assert program.wait() == 0
+    group.expect_new_master()
