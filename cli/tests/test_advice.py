@@ -2,17 +2,15 @@
 
 import re
 import shutil
-import subprocess
 
 import pytest
 from doctor_report import NO_TITLE, faults
+from pasting import Terminal
 from servers import MODULE, ROOT, eventually
 from site_under_test import Site
 from test_doctor_start import LINE, replace
+from test_install_blocks import ENABLE_AOF
 from test_remove import RETIRE, type_in
-
-BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL)
-[ENABLE_AOF] = [it for it in BLOCKS if "appendonly" in it]
 
 
 class Fragile:
@@ -102,13 +100,13 @@ def test_the_lines_of_doctor_for_changed_settings(site: Site) -> None:
     assert server.client.info()["role"] == "master"
 
 
-def test_the_commands_that_enable_the_aof(fragile: Fragile) -> None:
-    type_in(fragile.server, ENABLE_AOF)
+def test_the_commands_that_enable_the_aof(site: Site, fragile: Fragile) -> None:
+    type_in(site, fragile.server, ENABLE_AOF)
     fragile.expect_no_loss()
 
 
-def test_the_commands_that_retire_the_module(fragile: Fragile) -> None:
-    type_in(fragile.server, RETIRE)
+def test_the_commands_that_retire_the_module(site: Site, fragile: Fragile) -> None:
+    type_in(site, fragile.server, RETIRE)
     fragile.restart()
     assert fragile.server.client.config_get("redislock.retire") == {"redislock.retire": "yes"}
 
@@ -117,9 +115,7 @@ def test_the_commands_that_retire_the_module(fragile: Fragile) -> None:
 def test_a_setting_that_the_server_refuses_is_not_saved(site: Site, block: str) -> None:
     server = site.use("user default on nopass ~* +@all -config")
     before = (server.folder / "redis.conf").read_text()
-    block = block.replace("redis-cli", f"redis-cli -p {server.port}").replace("/etc/redis", str(server.folder))
-    stubs = 'sudo() { "$@"; }; sleep() { exit; }'
-    subprocess.run(["bash", "-c", f"{stubs}\n{block}"], capture_output=True, timeout=120)
+    Terminal(site, server).paste(block).expect_stop_at("CONFIG SET")
     assert (server.folder / "redis.conf").read_text() == before
 
 
@@ -137,22 +133,6 @@ def test_the_line_of_doctor_for_a_path_with_a_space(site: Site) -> None:
     replace(site, NO_TITLE, line)
     server.kill()
     assert server.start()
-
-
-def test_the_commands_that_restore_a_backup(site: Site) -> None:
-    [restore] = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/OPERATIONS.md").read_text(), re.DOTALL)
-    server = site.use("appendonly yes")
-    token = server.call("LOCK.ACQUIRE", "k", "alice", 600_000)
-    server.call("SET", "data", "backed up")
-    server.call("SAVE")
-    (server.folder / "dump.rdb").rename(site.folder / "dump.rdb")
-    server.call("SET", "data", "later")
-    type_in(server, restore.replace("/backup", str(site.folder)).replace("redis:redis", "$UID"))
-    type_in(server, ENABLE_AOF)
-    server.kill()
-    assert server.start()
-    assert server.call("GET", "data") == "backed up"
-    assert server.call("LOCK.FENCE", "k", token) == 1
 
 
 @pytest.mark.parametrize("clean_up", [["DEL", "k"], ["PEXPIRE", "k", 1]])

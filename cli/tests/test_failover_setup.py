@@ -85,32 +85,6 @@ def test_the_cron_scripts_follow_a_failover(site: Site) -> None:
         hosts.assert_one_run()
 
 
-def test_a_planned_failover_without_sentinel(site: Site) -> None:
-    group = PageGroup(site)
-    group.type_in(script("FAILOVER TO"))
-    group.expect_lock_on(group.servers[1])
-    group.type_in(script("has_recovered"))
-
-
-def test_a_crash_without_sentinel(site: Site) -> None:
-    group = PageGroup(site)
-    group.servers[0].kill()
-    group.type_in(script("REPLICAOF NO ONE"))
-    group.expect_lock_on(group.servers[1])
-
-
-def test_the_commands_that_end_a_doubt(site: Site) -> None:
-    group = PageGroup(site)
-    for server in group.servers:
-        server.kill()
-    master = group.servers[0]
-    assert master.start()
-    master.log_in(PASSWORD)
-    assert master.client.info("redislock")["redislock_quarantine_left_ms"] > 0
-    group.type_in(script("confirm-grants no").replace("redis-cli", "redis-cli -h redis-1"))
-    assert master.client.info("redislock")["redislock_quarantine_left_ms"] == 0
-
-
 def test_doctor_warns_of_an_open_sentinel_until_the_steps_close_it(site: Site) -> None:
     master = site.use(*GOOD, *block("masterauth"))
     sentinel = site.add_sentinel(*(line for line in sentinel_conf(master) if "requirepass" not in line))

@@ -10,12 +10,14 @@ from contextlib import ExitStack, contextmanager
 import pytest
 import redis
 from load import repeating, writing
+from pasting import Outcome, Terminal, find_block
 from servers import MODULE, PATIENCE_S, ROOT, Server, eventually
 from setups import succeeds
 from site_under_test import Site
 from test_planned_failover import BUSY_KEYS, LEASE_MS, BusyKey, call
 
 CHARTS = ["bitnami", "valkey"]
+CHANGE_PASSWORD = find_block("docs/KUBERNETES.md", "ACL SAVE")
 
 
 def server_lines(chart: str) -> list[str]:
@@ -110,6 +112,7 @@ class ReleaseWithSecret(Release):
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "valkey", server_lines("valkey"))
+        self.site = site
         self.secret = site.folder / "default"
         with self.scaled_to_zero():
             self.secret.write_text("old")
@@ -121,9 +124,12 @@ class ReleaseWithSecret(Release):
         super().launch(pod, "aclfile users.acl", "masteruser default", f"masterauth {password}", *more_lines)
         pod.client = redis.Redis("127.0.0.1", pod.port, password=password, decode_responses=True, protocol=3)
 
+    def localize(self, script: str) -> str:
+        return script.replace("/valkey-users/", f"{self.secret.parent}/").replace("valkey-cli", "redis-cli -p $PORT")
+
     def run(self, script: str) -> subprocess.CompletedProcess[str]:
         """Runs a script as in a pod. The variable PORT says in which one."""
-        script = script.replace("/valkey-users/", f"{self.secret.parent}/").replace("valkey-cli", "redis-cli -p $PORT")
+        script = self.localize(script)
         return subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=PATIENCE_S)
 
     def is_ready(self, pod: Server) -> bool:
@@ -132,12 +138,15 @@ class ReleaseWithSecret(Release):
         # In place of the probe's pause, `start` waits until the group has settled.
         return self.run(f"PORT={pod.port}\nsleep() {{ :; }}\n{probe}").returncode == 0
 
-    def accept_password(self, login: str = "$(cat /valkey-users/default)") -> list[str]:
-        """Runs the page's loop for the password `new`, and returns the words of the replies."""
-        [loop] = re.findall(r"^for pod in .*?^done$", (ROOT / "docs/KUBERNETES.md").read_text(), re.M | re.S)
-        ports = " ".join(f"valkey-{number}) export PORT={pod.port} ;;" for number, pod in enumerate(self.pods))
-        kubectl = f'kubectl() {{ case $3 in {ports} esac; shift 4; "$@"; }}'
-        return self.run(f"new=new\n{kubectl}\n" + loop.replace("$(cat /valkey-users/default)", login)).stdout.split()
+    def accept_password(self, block: str = CHANGE_PASSWORD, failing: str = "") -> Outcome:
+        """Pastes the page's block for the password `new`. A step is the name of a pod and a command for its server."""
+        ports = " ".join(f"valkey-{number}) port={pod.port} ;;" for number, pod in enumerate(self.pods))
+        kubectl = f"""kubectl() {{
+          case $3 in {ports} esac
+          while read -r line; do step "$3 $line" && echo "$line" || echo FAILING; done | PORT=$port "${{@:5}}"
+        }}"""
+        terminal = Terminal(self.site, self.master, kubectl, "openssl() { step openssl && echo new; }")
+        return terminal.paste(self.localize(block), failing)
 
 
 @contextmanager
@@ -196,7 +205,7 @@ def test_new_servers_stop_locks_for_minutes_and_not_for_a_day(site: Site, chart:
 def test_the_pages_change_of_the_password_costs_no_holder(site: Site) -> None:
     release = ReleaseWithSecret(site)
     release.await_grant("held")
-    assert release.accept_password() == ["OK"] * 9
+    assert release.accept_password().expect_success().split() == ["OK"] * 9
     release.secret.write_text("new")
     # A drain can stop the master before the rollout does.
     release.stop(release.master)
@@ -205,6 +214,17 @@ def test_the_pages_change_of_the_password_costs_no_holder(site: Site) -> None:
     release.update()
     release.await_grant("after the rollout")
     assert release.master.call("LOCK.EXTEND", "held", "alice", LEASE_MS) == 1
+
+
+@pytest.mark.parametrize("step", ["openssl", "valkey-0 ACL SETUSER", "valkey-2 ACL SAVE", "valkey-1 CONFIG SET"])
+def test_a_change_of_the_password_that_fails_opens_no_server_and_cuts_no_link(site: Site, step: str) -> None:
+    release = ReleaseWithSecret(site)
+    release.accept_password(failing=step).expect_stop_at(step)
+    for pod in release.pods:
+        with pytest.raises(redis.AuthenticationError):
+            pod.call("AUTH", "default", "")
+    assert release.master.call("CLIENT", "KILL", "TYPE", "replica") == 2
+    eventually("both replicas log in again", lambda: len(release.master.call("ROLE")[2]) == 2)
 
 
 def test_a_new_password_in_the_secret_alone_leaves_the_pods_ready(site: Site) -> None:
@@ -219,7 +239,8 @@ def test_a_new_password_in_the_secret_alone_leaves_the_pods_ready(site: Site) ->
     assert not release.is_ready(last)
     release.await_grant("while the rollout waits")
 
-    release.accept_password(login="old")
+    recovery = CHANGE_PASSWORD.replace(" valkey-2;", ";").replace("$(cat /valkey-users/default)", "old")
+    release.accept_password(recovery).expect_success()
     eventually("the rollout goes on", lambda: release.is_ready(last))
     release.secret.unlink()
     assert not release.is_ready(release.master)

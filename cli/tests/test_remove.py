@@ -1,18 +1,16 @@
 """Removes the module by the commands of docs/REMOVE.md while a client writes. KEYS=1000000 sets the amount of data."""
 
 import os
-import re
-import subprocess
 from collections.abc import Callable
 
 from load import writing
+from pasting import Terminal, blocks
 from servers import ROOT, Server, eventually, free_port
 from setups import succeeds
 from site_under_test import Site
 
 KEYS = int(os.environ.get("KEYS", "20000"))
-BLOCKS = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/REMOVE.md").read_text(), re.DOTALL)
-RETIRE, WAIT, CLUSTER_FAILOVER, SLOW_SENTINEL, STOP, SENTINEL_FAILOVER, EDIT, START = BLOCKS
+RETIRE, WAIT, CLUSTER_FAILOVER, SLOW_SENTINEL, STOP, SENTINEL_FAILOVER, EDIT, START = blocks("docs/REMOVE.md")
 FILL = "for i = ARGV[1], ARGV[2] do redis.call('SET', '{b}' .. i, i, 'PXAT', 4e12 + i) end"
 COUNT = """local n = 0
 for i = ARGV[1], ARGV[2] do
@@ -27,25 +25,13 @@ def on_all_keys(server: Server, script: str) -> int:
     return sum(server.call("EVAL", script, 1, "{b}", *part) or 0 for part in parts)
 
 
-def type_in(server: Server, block: str, sentinel: Server | None = None) -> str:
-    """Runs a block of the page for this server, and returns the output. The test stands in for systemd."""
-    block = re.sub(r"redis-cli (?!-[ph])", f"redis-cli -p {server.port} ", block).replace("sudo ", "")
-    block = re.sub(r"/etc/redis|/var/lib/redis", str(server.folder), block).replace("sleep 1", "sleep 0.1")
-    if sentinel:
-        block = block.replace("26379", str(sentinel.port)).replace("mymaster", "main")
-    output = ""
-    for part in re.split(r"systemctl (stop|start) redis-server", block):
-        if part == "stop":
-            server.process.terminate()
-            assert server.process.wait(120) == 0
-            assert "CRITICAL" not in (server.folder / "log").read_text()
-        elif part == "start":
-            assert server.start(), (server.folder / "log").read_text()
-        else:
-            output += subprocess.run(
-                ["bash", "-ec", part], capture_output=True, text=True, check=True, timeout=120
-            ).stdout
-    return output
+def for_sentinel(block: str, sentinel: Server) -> str:
+    return block.replace("26379", str(sentinel.port)).replace("mymaster", "main")
+
+
+def type_in(site: Site, server: Server, *steps: str) -> str:
+    """Pastes blocks of the page on this server's machine, and returns their output. Each must succeed."""
+    return "".join(Terminal(site, server).paste(it).expect_success() for it in steps)
 
 
 def master_of(servers: list[Server]) -> Server:
@@ -59,7 +45,9 @@ def master_of(servers: list[Server]) -> Server:
     return master
 
 
-def remove(servers: list[Server], find_master: Callable[[], int], restart: Callable[[Server, list[str]], None]) -> None:
+def remove(
+    site: Site, servers: list[Server], find_master: Callable[[], int], restart: Callable[[Server, list[str]], None]
+) -> None:
     """Follows the page. `restart` takes the master through the given steps."""
     master = master_of(servers)
     on_all_keys(master, FILL)
@@ -74,16 +62,16 @@ def remove(servers: list[Server], find_master: Callable[[], int], restart: Calla
     def restart_all(*steps: str) -> None:
         master = master_of(servers)
         for replica in set(servers) - {master}:
-            type_in(replica, "".join(steps))
+            type_in(site, replica, *steps)
         restart(master, list(steps))
 
     with writing(find_master) as written:
         for server in servers:
-            type_in(server, RETIRE)
+            type_in(site, server, RETIRE)
         assert master.call("LOCK.EXTEND", "{b}held", "alice", 500, "EXACT") == 1
-        if "restart" in [type_in(server, WAIT).strip().split(":")[1] for server in servers]:
+        if "restart" in [type_in(site, server, WAIT).strip().split(":")[1] for server in servers]:
             restart_all(STOP, START)
-        assert all("done" in type_in(server, WAIT) for server in servers)
+        assert all("done" in type_in(site, server, WAIT) for server in servers)
         restart_all(STOP, EDIT, START)
         master, before = master_of(servers), len(written)
         eventually("the client writes again", lambda: len(written) > before)
@@ -101,9 +89,9 @@ def test_one_server_without_persistence_loses_only_the_module(site: Site) -> Non
     server.call("CONFIG", "SET", "redislock.stats-patterns", "seat:* order:*:pay")
 
     def restart(master: Server, steps: list[str]) -> None:
-        type_in(master, "".join(steps))
+        type_in(site, master, *steps)
 
-    remove([server], lambda: server.port, restart)
+    remove(site, [server], lambda: server.port, restart)
 
 
 def test_a_group_with_sentinel_confirmed_grants_and_another_module_loses_only_ours(site: Site) -> None:
@@ -112,16 +100,16 @@ def test_a_group_with_sentinel_confirmed_grants_and_another_module_loses_only_ou
     servers = [site.use(*settings), site.add_replica(*settings), site.add_replica(*settings)]
     sentinel = site.use_sentinel(2)
     servers[0].call("NUMBER.ADD")
-    type_in(sentinel, SLOW_SENTINEL, sentinel)
+    type_in(site, sentinel, for_sentinel(SLOW_SENTINEL, sentinel))
 
     def restart(master: Server, steps: list[str]) -> None:
         eventually("Sentinel sees both replicas", lambda: "down" not in flags() and "disconnected" not in flags())
-        type_in(master, "".join([steps[0], SENTINEL_FAILOVER, *steps[1:]]), sentinel)
+        type_in(site, master, steps[0], for_sentinel(SENTINEL_FAILOVER, sentinel), *steps[1:])
 
     def flags() -> str:
         return str([it["flags"] for it in sentinel.call("SENTINEL", "REPLICAS", "main")])
 
-    remove(servers, lambda: int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1]), restart)
+    remove(site, servers, lambda: int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1]), restart)
     assert [server.call("NUMBER.GET") for server in servers] == [1, 1, 1]
 
 
@@ -136,18 +124,18 @@ def test_a_cluster_loses_only_the_module(site: Site) -> None:
 
     def restart(master: Server, steps: list[str]) -> None:
         master_of(servers)
-        type_in(second if master is first else first, CLUSTER_FAILOVER)
-        type_in(master, "".join(steps))
+        type_in(site, second if master is first else first, CLUSTER_FAILOVER)
+        type_in(site, master, *steps)
 
     def find_master() -> int:
         return int(first.call("CLUSTER", "SLOTS")[0][2][1])
 
-    remove(servers, find_master, restart)
+    remove(site, servers, find_master, restart)
 
 
 def test_the_rules_of_a_role_are_removed_too(site: Site) -> None:
     """Only Valkey 9.2 and newer have roles, so this test starts no server with the file."""
     file = site.server.folder / "redis.conf"
     file.write_text("role locker ~* +get +lock.acquire\n  USER app on +@redislock +set\n")
-    type_in(site.server, EDIT)
+    type_in(site, site.server, EDIT)
     assert file.read_text().split() == ["role", "locker", "~*", "+get", "USER", "app", "on", "+set"]
