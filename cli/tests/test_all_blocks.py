@@ -28,8 +28,6 @@ EXEMPT = [
     "has_recovered",  # It only waits. See test_rolling_restart.py.
     "make test",  # These are lists to choose from.
     "redis-lock release",
-    "CLIENT PAUSE",  # See test_planned_failover.py.
-    "COORDINATED",
 ]
 OTHERS = [
     pytest.param(block, id=f"{page}-{number}")

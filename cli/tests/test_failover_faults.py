@@ -141,7 +141,7 @@ def test_after_kill_9_the_pause_ends_and_doctor_finds_the_period(site: Site) -> 
     start_beside_lag(group).kill()
     group.replicas[0].call("CLIENT", "UNPAUSE")
     assert group.old.call("SET", "after", 1)
-    assert any(PING_PERIOD in finding["fix"] for finding in faults(site).values())
+    assert "WARN ping-period" in faults(site)
     # The next run takes the period from a replica.
     site.shell("redis-lock failover")
     group.expect_new_master(period=7)

@@ -13,6 +13,8 @@ from servers import ROOT, Server, eventually
 from site_under_test import Site, choose_server, url
 from test_recipes import MASTER_CLI, RECIPES, WITH_REDIS_CLI, WITH_TAKEOVER, Hosts
 
+PLANNED_FAILOVER = script("redis-password failover")
+
 
 def accepts(server: Server, password: str | None = None, username: str | None = None) -> bool:
     no_retry = Retry(NoBackoff(), 0)
@@ -30,9 +32,9 @@ def restart(server: Server) -> None:
     assert server.start()
 
 
-@pytest.mark.parametrize(("program", "word"), [(None, "CLIENT PAUSE"), ("valkey-9", "COORDINATED")])
+@pytest.mark.parametrize("program", [None, "valkey-9"])
 def test_the_files_doctor_and_the_planned_failover_work_together(
-    site: Site, monkeypatch: pytest.MonkeyPatch, program: str | None, word: str
+    site: Site, monkeypatch: pytest.MonkeyPatch, program: str | None
 ) -> None:
     if program:
         choose_server(monkeypatch, program)
@@ -41,7 +43,7 @@ def test_the_files_doctor_and_the_planned_failover_work_together(
     assert not any(accepts(server) for server in [*group.servers, *sentinels])
     assert group.type_in(script("doctor")).count("PASS  login") == 3
     group.type_in(script("has_recovered"))
-    group.type_in(script(word))
+    group.type_in(PLANNED_FAILOVER)
     group.expect_lock_on(group.await_new_master())
     group.type_in(script("has_recovered"))
 
@@ -62,16 +64,24 @@ def test_doctor_has_no_warning_for_the_setup(site: Site) -> None:
 def test_the_planned_failover_with_another_password_for_the_sentinels(site: Site) -> None:
     group = PageGroup(site)
     group.add_sentinels("other")
-    [prefix] = re.findall(r"write `(\S+)` in front of `redis-cli`", FAILOVER)
-    commands = script("CLIENT PAUSE").replace("redis-cli -h redis-1 -p", f"{prefix} redis-cli -h redis-1 -p")
-    group.type_in(f"REDIS_SENTINEL_PASSWORD=other\n{commands}")
+    (site.folder / "other").write_text("other")
+    group.type_in(
+        PLANNED_FAILOVER.replace("--sentinel-password-file /etc/redis-password", "--sentinel-password-file other")
+    )
     group.expect_lock_on(group.await_new_master())
+
+
+def test_redis_cli_with_another_password_for_the_sentinels(site: Site) -> None:
+    group = PageGroup(site)
+    group.add_sentinels("other")
+    [prefix] = re.findall(r"write `(\S+)` in front of `redis-cli`", FAILOVER)
+    assert group.type_in(f"REDIS_SENTINEL_PASSWORD=other\n{prefix} redis-cli -h redis-1 -p 26379 PING") == "PONG\n"
 
 
 def test_the_cron_scripts_follow_a_failover(site: Site) -> None:
     group = PageGroup(site)
     group.add_sentinels()
-    group.type_in(script("CLIENT PAUSE"))
+    group.type_in(PLANNED_FAILOVER)
     group.expect_lock_on(group.await_new_master())
     [export] = re.findall(r"`(export REDISCLI_AUTH=.*?)`", RECIPES)
     [option] = re.findall(r"`(--password-file \S+)`", RECIPES)

@@ -73,7 +73,7 @@ fn demote(old: &mut Member, successor: &Place, pause: &Pause) -> Result {
         }
         match kills.is_empty() {
             true => Ok(()),
-            false => old.link.exchange(|connection| kills.exec(connection)),
+            false => old.link.call_all(&kills),
         }
     });
     pause.end(old).and(killed)

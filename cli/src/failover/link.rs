@@ -4,7 +4,7 @@
 use crate::failure::Result;
 use crate::server::{Server, explain};
 use redis_lock_client::redis::{
-    Cmd, Connection, ConnectionInfo, FromRedisValue, RedisError, RedisResult,
+    Cmd, Connection, ConnectionInfo, FromRedisValue, Pipeline, RedisError, RedisResult, Value,
 };
 use std::time::Duration;
 
@@ -42,6 +42,17 @@ impl Link {
     /// Sends a command that may run twice.
     pub fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T> {
         self.exchange(|connection| command.query(connection))
+    }
+
+    /// Sends commands that may run twice, all at once. The pipelines of the crate `redis` would wait
+    /// for the whole timeout once for each reply.
+    pub fn call_all<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T> {
+        self.exchange(|connection| {
+            connection.send_packed_command(&commands.get_packed_pipeline())?;
+            let replies = (0..commands.len()).map(|_| connection.recv_response());
+            let replies = Value::Array(replies.collect::<RedisResult<_>>()?).extract_error()?;
+            Ok(T::from_redis_value(replies)?)
+        })
     }
 
     /// Returns the server's error, if it has refused the command. Fails only without a reply.

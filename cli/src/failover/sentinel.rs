@@ -75,7 +75,7 @@ impl Sentinel {
             Vec<Fields>,
             String,
             InfoDict,
-        ) = self.link.exchange(|connection| questions.query(connection))?;
+        ) = self.link.call_all(&questions)?;
         Ok(Report {
             name: self.link.name.clone(),
             id,
