@@ -313,7 +313,7 @@ def test_each_setting_that_a_check_reads_is_compared_with_the_file(site: Site) -
         return {word.replace("_", "-") for word in words} & set(site.server.client.config_get("*"))
 
     folder = ROOT / "cli/src/doctor"
-    checks = [folder / f"{name}.rs" for name in ("settings", "failover", "group", "wait", "facts")]
+    checks = [folder / f"{name}.rs" for name in ("settings", "failover", "group", "link", "wait", "facts")]
     # The default of this setting depends on the server's version, so a file without it says nothing.
     assert settings(*checks) - settings(folder / "saved.rs") <= {"cluster-bus-port-protected-mode"}
 

@@ -11,6 +11,9 @@ use syntax::{Mistake, Quotes, bytes, words};
 /// Deeper nesting is taken to mean that files include each other in a cycle.
 const MAX_DEPTH: usize = 16;
 
+/// The settings that name the data files in `dir`.
+pub const DATA_FILES: [&str; 3] = ["appenddirname", "appendfilename", "dbfilename"];
+
 pub struct Line {
     /// The file and the number of the line.
     pub place: String,
@@ -104,7 +107,10 @@ impl ConfigFile {
         if name == "dir" {
             return Some(self.real(".").unwrap_or(self.folder.clone()).display().to_string());
         }
-        let lines = self.lines.iter().filter(|line| line.name == name);
+        let mut lines = self.lines.iter().filter(|line| line.name == name);
+        if DATA_FILES.contains(&name) {
+            return lines.next_back().map(|line| line.values.join(" "));
+        }
         let mut values = lines.map(|line| line.values.join(" ").to_lowercase());
         match name {
             // `save` lines add up, and an empty `save` line cancels the earlier ones.

@@ -20,6 +20,21 @@ pub struct Finding {
     pub cure: Option<String>,
 }
 
+impl Finding {
+    /// Returns one finding that hides neither of two faults.
+    pub fn and(self, other: Self) -> Self {
+        match (&self.cure, &other.cure) {
+            (_, None) => self,
+            (None, Some(_)) => other,
+            (Some(first), Some(second)) => Self {
+                level: self.level.max(other.level),
+                text: format!("{}; also, {}", self.text, other.text),
+                cure: Some(format!("{first}; also, {second}")),
+            },
+        }
+    }
+}
+
 pub const IRRELEVANT: Finding =
     Finding { level: Level::Irrelevant, text: String::new(), cure: None };
 

@@ -10,6 +10,7 @@ mod finding;
 mod grant;
 mod group;
 mod library;
+mod link;
 mod next_start;
 mod process;
 mod saved;
@@ -54,6 +55,8 @@ const CHECKS: &[(&str, Check)] = &[
     ("eviction", |facts, _| settings::eviction(facts)),
     ("memory", |facts, _| settings::memory(facts)),
     ("replication", group::replication),
+    ("failed-writes", |facts, _| link::failed_writes(facts)),
+    ("ping-period", link::ping_period),
     ("priority", group::priority),
     ("swapdb", |facts, _| settings::swapdb(facts)),
     ("failover", failover::failover),
