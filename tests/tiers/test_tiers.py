@@ -106,6 +106,20 @@ def test_each_release_test_has_fresh_seeds_and_the_load_test() -> None:
     assert "test_storm[zones-first-101]" in collect(LOAD="1", SEED_OFFSET="100")
 
 
+def test_a_merge_checks_the_settings_only_of_servers_with_a_fixed_version() -> None:
+    [matrix] = re.findall(r"test-settings MATRIX='(.+?)'", (ROOT / ".ci/run").read_text())
+    [pinned] = re.findall(r"^from_conda=(.*)", (ROOT / "scripts/download").read_text(), re.MULTILINE)
+    versions = run("bash", "-c", f"names={pinned}; echo ${{names[*]%.*}}").stdout.split()
+    assert set(matrix.split()) <= set(versions)
+
+
+@pytest.mark.parametrize(("target", "is_checked"), [("test-release", True), ("test-all", False)])
+def test_only_a_release_checks_the_settings_of_all_servers(target: str, is_checked: bool) -> None:
+    done = run("make", "--dry-run", target, "MATRIX_PATHS=server")
+    assert done.returncode == 0, done.stderr
+    assert ("tests/settings" in done.stdout) == is_checked
+
+
 def test_the_environment_does_not_narrow_a_release(tmp_path: Path) -> None:
     make = tmp_path / "make"
     make.write_text("#!/bin/sh\nenv\n")
