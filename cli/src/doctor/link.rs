@@ -3,6 +3,7 @@
 use super::facts::Facts;
 use super::finding::{Finding, IRRELEVANT, warn};
 use super::group::Group;
+use crate::failover::NO_PINGS_S;
 
 /// A replica skips a command that fails, and still confirms it.
 ///
@@ -23,8 +24,6 @@ pub fn failed_writes(facts: &Facts) -> Option<Finding> {
 /// too, because a failover can make it the master.
 pub fn ping_period(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
     const DEFAULT_S: u64 = 10;
-    /// `redis-lock failover` stops the pings with this period.
-    const IN_FAILOVER_S: u64 = 1_000_000;
     let period_s = facts.number("repl-ping-replica-period")?;
     let timeout_s = group.members.iter().filter_map(|it| it.number("repl-timeout")).min()?;
     if period_s < timeout_s {
@@ -34,7 +33,7 @@ pub fn ping_period(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
         "repl-ping-replica-period {period_s} is not below repl-timeout {timeout_s}, so idle \
          replicas of this server can time out"
     );
-    if period_s == IN_FAILOVER_S {
+    if period_s == NO_PINGS_S {
         text += "; redis-lock failover may be running, or may have been killed";
     }
     let cure = match DEFAULT_S.min(timeout_s / 2) {

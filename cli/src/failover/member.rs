@@ -5,7 +5,7 @@ use super::link::Link;
 use crate::failure::{FAILED, Failure, Result};
 use crate::output::time;
 use crate::server::{Server, explain, listed_replicas};
-use redis_lock_client::redis::{Cmd, ConnectionInfo, InfoDict, cmd};
+use redis_lock_client::redis::{Cmd, ConnectionInfo, FromRedisValue, InfoDict, cmd};
 use std::collections::HashMap;
 
 /// The key of a write that the server refuses in any case.
@@ -46,9 +46,8 @@ impl Member {
         State::read(&mut self.link)
     }
 
-    pub fn setting(&mut self, name: &str) -> Result<Vec<u8>> {
-        let mut values: HashMap<String, Vec<u8>> =
-            self.link.call(cmd("CONFIG").arg("GET").arg(name))?;
+    pub fn setting<T: FromRedisValue + Default>(&mut self, name: &str) -> Result<T> {
+        let mut values: HashMap<String, T> = self.link.call(cmd("CONFIG").arg("GET").arg(name))?;
         Ok(values.remove(name).unwrap_or_default())
     }
 

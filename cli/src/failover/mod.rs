@@ -20,6 +20,8 @@ mod sentinels;
 mod stop;
 mod switch;
 
+pub use pause::NO_PINGS_S;
+
 use crate::address::{Address, Kind};
 use crate::failure::{Failure, Result};
 use crate::output::{Output, printable};

@@ -13,32 +13,32 @@ const PAUSE_MS: u64 = 5_000;
 /// Even a paused master sends pings. They would put the other servers ahead of the new master,
 /// and each would need a full synchronization.
 const PING_PERIOD: &str = "repl-ping-replica-period";
-const NO_PINGS: &[u8] = b"1000000";
-const DEFAULT_PERIOD: &[u8] = b"10";
+pub const NO_PINGS_S: u64 = 1_000_000;
+const DEFAULT_PERIOD_S: u64 = 10;
 
 pub struct Pause {
     /// The master's own period of pings.
-    period: Vec<u8>,
+    period_s: u64,
     start: Duration,
 }
 
 impl Pause {
     /// Changes nothing yet.
     pub fn prepare(group: &mut Group) -> Result<Self> {
-        let mut period = DEFAULT_PERIOD.to_vec();
+        let mut period_s = DEFAULT_PERIOD_S;
         // If a killed run has left its value on the master, a replica knows the usual one.
         for member in group.members() {
-            let own = member.setting(PING_PERIOD)?;
-            if own != NO_PINGS {
-                period = own;
+            let own_s = member.setting(PING_PERIOD)?;
+            if own_s != NO_PINGS_S {
+                period_s = own_s;
                 break;
             }
         }
-        Ok(Self { period, start: now() })
+        Ok(Self { period_s, start: now() })
     }
 
     pub fn stop_pings(&self, master: &mut Member) -> Result {
-        master.link.call(cmd("CONFIG").arg("SET").arg(PING_PERIOD).arg(NO_PINGS))
+        master.link.call(cmd("CONFIG").arg("SET").arg(PING_PERIOD).arg(NO_PINGS_S))
     }
 
     /// Begins or prolongs the pause, and returns the state of the paused master.
@@ -63,8 +63,9 @@ impl Pause {
     }
 
     pub fn resume_pings(&self, master: &mut Member) -> Result {
-        let outcome = master.link.call(cmd("CONFIG").arg("SET").arg(PING_PERIOD).arg(&self.period));
-        let period = String::from_utf8_lossy(&self.period);
-        outcome.map_err(|it| it.and(&format!("if it runs, set its {PING_PERIOD} back to {period}")))
+        let period_s = self.period_s;
+        let outcome = master.link.call(cmd("CONFIG").arg("SET").arg(PING_PERIOD).arg(period_s));
+        outcome
+            .map_err(|it| it.and(&format!("if it runs, set its {PING_PERIOD} back to {period_s}")))
     }
 }
