@@ -1,6 +1,7 @@
 """Whatever stops in the middle of `redis-lock failover`, the group ends with one master."""
 
 import signal
+import subprocess
 
 import pytest
 from doctor_report import faults
@@ -8,7 +9,7 @@ from processes import Process
 from servers import Server, eventually
 from setups import is_master
 from site_under_test import Site, url
-from watched_group import LEASE_MS, PING_PERIOD, Group, expect_no_pause, keeping_writes, named_port
+from watched_group import LEASE_MS, PING_PERIOD, Group, await_rounds, calls, expect_no_pause, keeping_writes, named_port
 
 
 def start_beside_lag(group: Group) -> Process:
@@ -167,7 +168,7 @@ def test_an_old_master_that_refuses_to_follow_stays_paused(site: Site) -> None:
     group.old.call("ACL", "SETUSER", "default", "-replicaof")
     assert "'replicaof'" in program.read()
     assert program.wait() == 69
-    assert "cmdstat_client|unpause" not in group.old.client.info("commandstats")
+    assert calls(group.old, "client|unpause") == 0
 
 
 def test_the_master_dies_after_the_promotion(site: Site) -> None:
@@ -179,3 +180,41 @@ def test_the_master_dies_after_the_promotion(site: Site) -> None:
         assert program.wait() == 69
     eventually("the other replica follows", lambda: new.client.info()["connected_slaves"] == 1)
     assert group.expect_one_master() is new
+
+
+def deafen(group: Group, sentinels: list[Server]) -> None:
+    """Keeps the news of a failover from these sentinels. It travels directly, and through each server."""
+    for server in *group.servers, *sentinels:
+        server.call("ACL", "SETUSER", "default", "-publish")
+
+
+def test_it_demotes_nobody_while_only_one_sentinel_knows_the_successor(site: Site) -> None:
+    group = Group(site, sentinels=3)
+    deafen(group, group.sentinels[1:])
+    program = group.start_failover()
+    eventually("the first names a replica", lambda: named_port(group.sentinels[0]) != group.old.port)
+    await_rounds(group.old, "client|pause")
+    assert is_master(group.old)
+
+    group.sentinels[1].call("ACL", "SETUSER", "default", "+publish")
+    eventually("the old master follows", lambda: not is_master(group.old))
+    await_rounds(group.await_promotion(), "set")
+    assert program.process.poll() is None, "the third sentinel still names the old master"
+
+    group.sentinels[2].call("ACL", "SETUSER", "default", "+publish")
+    assert program.wait() == 0
+    group.expect_new_master()
+
+
+def test_it_succeeds_only_when_the_others_follow(site: Site) -> None:
+    group = Group(site, module=False)
+    for replica in group.replicas:
+        replica.call("ACL", "SETUSER", "default", "-psync", "-sync")
+    program = group.start_failover()
+    new = group.await_promotion()
+    eventually("the old master's role is saved", lambda: calls(group.old, "config|rewrite"))
+    with pytest.raises(subprocess.TimeoutExpired):
+        program.process.wait(1)
+    new.call("ACL", "SETUSER", "default", "+psync")
+    assert program.wait() == 0
+    group.expect_new_master()

@@ -4,7 +4,7 @@ import pytest
 from servers import Server, eventually, free_port
 from setups import has_recovered
 from site_under_test import Site, url
-from watched_group import LEASE_MS, Group
+from watched_group import LEASE_MS, Group, await_rounds, calls
 
 CHANGES = ["client|pause", "client|kill", "config|set", "config|rewrite", "replicaof", "slaveof"]
 
@@ -12,9 +12,8 @@ CHANGES = ["client|pause", "client|kill", "config|set", "config|rewrite", "repli
 def refusal(group: Group, status: int, options: str = "") -> str:
     """Returns the error, and checks that no server has got a command that changes it."""
 
-    def changes(server: Server) -> list[object]:
-        counts = server.client.info("commandstats")
-        return [counts.get(f"cmdstat_{name}", {"calls": 0})["calls"] for name in CHANGES]
+    def changes(server: Server) -> list[int]:
+        return [calls(server, command) for command in CHANGES]
 
     before = list(map(changes, group.servers))
     done = group.site.shell(f"redis-lock failover {options}", status)
@@ -110,6 +109,25 @@ def test_a_sentinel_watches_another_master(site: Site) -> None:
     assert f"the sentinel {name(stranger)} names" in refusal(group, 1)
 
 
+def test_it_waits_for_a_sentinel_that_takes_a_replica_for_a_second_master(site: Site) -> None:
+    """That sentinel would demote the replica just after its promotion."""
+    group = Group(site, module=False)
+    replica = group.replicas[0]
+    group.sentinel.call("SENTINEL", "DEBUG", "info-period", 100, "publish-period", 600_000)
+    replica.call("REPLICAOF", "NO", "ONE")
+    eventually(
+        "it sees that", lambda: "'role-reported': 'master'" in str(group.sentinel.call("SENTINEL", "REPLICAS", "main"))
+    )
+    group.sentinel.call("SENTINEL", "DEBUG", "info-period", 600_000)
+    replica.call("REPLICAOF", "127.0.0.1", group.old.port)
+    eventually("it follows again", lambda: has_recovered(replica))
+    program = group.start_failover()
+    await_rounds(group.old, "discard")
+    assert calls(group.old, "client|pause") == 0
+    group.sentinel.call("SENTINEL", "DEBUG", "info-period", 1000)
+    assert program.wait() == 0
+
+
 def test_from_names_no_server_of_the_group(site: Site) -> None:
     group = Group(site)
     stranger = site.use()
@@ -140,9 +158,8 @@ def test_a_server_has_not_recovered(site: Site, cause: str) -> None:
     assert cause in error
 
     # The program waits for an obstacle that ends soon.
-    looks = group.old.client.info("commandstats")["cmdstat_discard"]["calls"]
     program = group.start_failover()
-    eventually("it looks twice", lambda: group.old.client.info("commandstats")["cmdstat_discard"]["calls"] > looks + 1)
+    await_rounds(group.old, "discard")
     assert not has_recovered(replica)
     group.old.call("CLIENT", "UNPAUSE")
     assert program.wait() == 0

@@ -83,7 +83,7 @@ class Group:
         return program
 
     def await_pause(self) -> None:
-        eventually("the master is paused", lambda: "cmdstat_client|pause" in self.old.client.info("commandstats"))
+        eventually("the master is paused", lambda: calls(self.old, "client|pause"))
 
     def await_promotion(self) -> Server:
         (promoted,) = eventually("a replica is promoted", lambda: list(filter(is_master, self.replicas)))
@@ -113,6 +113,16 @@ class Group:
 
 def named_port(sentinel: Server) -> int:
     return int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
+
+
+def calls(server: Server, command: str) -> int:
+    return int(server.client.info("commandstats").get(f"cmdstat_{command}", {"calls": 0})["calls"])
+
+
+def await_rounds(server: Server, command: str) -> None:
+    """Waits until the program has sent this command several more times."""
+    before = calls(server, command)
+    eventually("the program goes on", lambda: calls(server, command) > before + 5)
 
 
 def expect_no_pause(server: Server) -> None:
