@@ -91,3 +91,5 @@ s/sleep(10)\.then(() => open\.size)/sleep(10).then(() => new Promise(setImmediat
 
 # ASSERTION: This test of Python forbids new public names. It now checks that each released name keeps its module.
 s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.items() >= expected.items()/
+
+:0.8.0

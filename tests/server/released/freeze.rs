@@ -18,8 +18,8 @@ use std::path::Path;
 /// release's Make targets and the files of its `make install-module`.
 ///
 /// ```text
-/// scripts/released 0.7.0
-/// export REDIS_LOCK_MODULE=target/released/$(scripts/released --commit 0.7.0)/libredis_lock.so
+/// scripts/released 0.8.0
+/// export REDIS_LOCK_MODULE=target/released/$(scripts/released --commit 0.8.0)/libredis_lock.so
 /// cargo test --test server -- --ignored write_the
 /// ```
 #[test]
