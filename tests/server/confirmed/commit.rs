@@ -4,7 +4,7 @@ use super::{SETTINGS, Trio, confirmed, number, withheld_request};
 use crate::commit::counted;
 use crate::guard::neighbour::neighbour;
 use crate::support::resp::Wire;
-use crate::support::{Client, Server, Transcript, eventually, now, replica_of, until};
+use crate::support::{Client, Server, Transcript, Waiter, eventually, now, replica_of, until};
 use std::time::Duration;
 
 const UNCONFIRMED: &str = "UNBLOCKED too few replicas have confirmed the commit in time: its \
@@ -137,6 +137,33 @@ fn with_too_few_replicas_nothing_runs() {
         let fewer = format!("{commit} REPLICAS {left} 3 SET a 1");
         assert_eq!(in_time(&mut Wire::connect(trio.port(0)), &fewer), "[OK]");
     }
+}
+
+/// A process that exits with unread data resets its connection. ROLE omits that replica at once,
+/// but the server closes the connection only in the next iteration of its event loop.
+#[test]
+fn a_replica_that_exits_with_unread_data_is_subtracted_once() {
+    let (mut trio, commit) = holding(&[]);
+    let mut master = trio.client(0);
+    let mut late = Waiter::asks(&trio.servers[0], "PING");
+    assert_eq!(late.reply(), "+PONG");
+    trio.signal(&[1], "STOP");
+    master.say("SET unread 1");
+
+    // One iteration runs all three commands. It ends with ROLE, because the commit waits.
+    let mut busy = Wire::connect(trio.port(0));
+    let pipeline = format!("DEBUG LOG asleep\r\nDEBUG SLEEP 0.5\r\n{commit} 2 INCR first\r\n");
+    busy.send(pipeline.as_bytes()).expect("the server listens");
+    until("the master sleeps", || trio.servers[0].log().contains("DEBUG LOG: asleep"));
+    trio.servers[1].kill();
+    late.say(&format!("{commit} 2 INCR second"));
+
+    let reply = late.reply();
+    assert!(reply == "*1" || reply == format!("-{UNCONFIRMED}"), "{reply}");
+    assert_eq!(master.text("GET second"), "1");
+    trio.wait_for_replicas(0, 1);
+    let error = master.error_of(&format!("{commit} REPLICAS 2 2 INCR third"));
+    assert!(error.starts_with("NOREPLICAS "), "{error}");
 }
 
 #[test]
