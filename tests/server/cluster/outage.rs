@@ -59,6 +59,31 @@ fn nothing_is_granted_while_the_cluster_is_down() {
     server.assert_healthy();
 }
 
+/// Returns the reply to a wait whose lock becomes free while the cluster is down.
+fn reply_at_the_timeout(setting: &str) -> String {
+    let (server, mut client) = alone();
+    client.say(&format!("CONFIG SET {setting}"));
+    client.acquired("k", "holder", 60_000);
+    let mut waiter = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k waiter 60000 BLOCK 4000");
+    for line in ["MULTI", "LOCK.EXTEND k holder 500 EXACT", "CLUSTER DELSLOTS 0", "EXEC"] {
+        client.say(line);
+    }
+    waiter.reply()
+}
+
+/// Redis ends such a wait by itself. On Valkey, the module replies at the timeout.
+#[test]
+fn a_wait_for_a_free_lock_ends_with_clusterdown() {
+    let reply = reply_at_the_timeout("cluster-allow-reads-when-down no");
+    assert_eq!(reply, "-CLUSTERDOWN The cluster is down");
+}
+
+#[test]
+fn a_wait_for_a_free_lock_ends_with_clusterdown_although_reads_are_allowed() {
+    let reply = reply_at_the_timeout("cluster-allow-reads-when-down yes");
+    assert!(reply.starts_with("-CLUSTERDOWN The cluster is down"), "{reply}");
+}
+
 /// If the server ends a wait with CLUSTERDOWN, the client loses its position in the wait queue.
 #[test]
 fn a_waiter_that_the_server_turned_away_is_never_granted() {
