@@ -101,6 +101,8 @@ def test_node(job: Job) -> int:
     package = renew(job, "node", "package.json", "tsconfig.json", "src")
     (package / "node_modules").symlink_to(CLIENTS / "node/node_modules")
     job.run(package, "node_modules/.bin/tsc", "--noCheck")
+    if (package / "examples").exists():  # Releases since 0.8.0 have it, and their tests run its programs.
+        job.run(package, "node_modules/.bin/tsc", "-p", "examples")
     job.run(package, "node_modules/.bin/tsc", "-p", "test")
     files = [f"build/{test.stem}.js" for test in sorted(package.glob("test/*.test.ts"))]
     output = job.run(package, "node", "--test", "--test-concurrency=1", "--test-reporter=spec", *files)
