@@ -59,6 +59,15 @@ def test_a_ping_period_that_a_failover_has_left(site: Site, position: int) -> No
     assert found["WARN saved"]["fix"].endswith(f"{PERIOD} 10"), "a restart would bring the value back"
 
 
+@pytest.mark.parametrize(
+    ("setting", "value", "warning"),
+    [(PERIOD, 1_000_000, "WARN ping-period"), ("no-appendfsync-on-rewrite", "yes", "WARN appendfsync")],
+)
+def test_no_advice_saves_a_value_that_a_warning_rejects(site: Site, setting: str, value: object, warning: str) -> None:
+    site.use(*GOOD).call("CONFIG", "SET", setting, value)
+    assert list(faults(site)) == [warning]
+
+
 def test_an_idle_replica_times_out_unless_the_period_is_below_its_timeout(site: Site) -> None:
     master = site.use(*GOOD, f"{PERIOD} 30")
     site.add_replica(*GOOD, f"{PERIOD} 1", "repl-timeout 4")
