@@ -65,7 +65,7 @@ def test_a_download_that_breaks_replaces_no_file(site: Site) -> None:
       [ "$1" = -fLO ] && file=${2##*/} || file=/dev/stdout
       if step curl "$@"; then cat ../release >$file; else head -c 500000 ../release >$file; false; fi
     }"""
-    terminal = Terminal(site, site.server, curl, 'docker() { step docker "$@"; }')
+    terminal = Terminal(site, site.server, curl)
     for step in "curl", "tar -x":
         terminal.paste(FROM_RELEASE, step).expect_stop_at(step)
         assert program.read_bytes() == b"old"

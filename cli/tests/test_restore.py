@@ -66,7 +66,7 @@ def test_the_backup_and_later_writes_survive_restarts(site: Site, has_include: b
     assert server.call("LOCK.FENCE", "k", terminal.token) == 1
 
 
-@pytest.mark.parametrize("step", ["redis-check-rdb", "cp ", "chown ", "systemctl stop", "rm -f", "mv -b", "tee -a"])
+@pytest.mark.parametrize("step", ["redis-check-rdb", "cp ", "chown ", "systemctl stop", "rm -f", "mv --backup", "tee -a"])
 def test_a_step_that_fails_before_the_start_leaves_the_newest_data(site: Site, step: str) -> None:
     terminal = BackedUp(site)
     terminal.paste(RESTORE, step).expect_stop_at(step)
@@ -84,10 +84,35 @@ def test_a_start_that_fails_leaves_the_old_aof_and_no_sign_of_a_clean_stop(site:
 
 def test_a_server_without_an_aof_keeps_its_old_snapshot(site: Site) -> None:
     terminal = BackedUp(site, "appendonly no", "save 3600 1")
-    terminal.paste(RESTORE).expect_success()
+    for _ in range(2):
+        terminal.paste(RESTORE).expect_success()
     assert terminal.data_after_a_crash() == "backed up"
-    terminal.options = ["--dbfilename", "dump.rdb~"]
+    terminal.options = ["--dbfilename", "dump.rdb.~1~"]
     assert terminal.data_after_a_crash() == "later"
+
+
+@pytest.mark.parametrize("setting", ["dir", "dbfilename"])
+def test_a_server_with_other_names_is_not_stopped(site: Site, setting: str) -> None:
+    terminal = BackedUp(site, "enable-protected-configs yes")
+    name = str(site.folder) if setting == "dir" else "other.rdb"
+    terminal.server.call("CONFIG", "SET", setting, name)
+    outcome = terminal.paste(RESTORE)
+    outcome.expect_stop_at("CONFIG GET")
+    assert outcome.output == f"{name}\n"
+    terminal.expect_no_change()
+
+
+def test_a_stopped_server_with_a_broken_manifest_starts_without_its_old_aof(site: Site) -> None:
+    terminal = BackedUp(site)
+    server = terminal.server
+    server.process.terminate()
+    server.process.wait()
+    aof = server.folder / "appendonlydir"
+    (aof / "appendonly.aof.manifest").write_text("broken\n")
+    terminal.paste(RESTORE).expect_stop_at("systemctl start")
+    assert "AOF manifest" in (server.folder / "log").read_text()
+    aof.rename(server.folder / "broken")
+    assert terminal.data_after_a_crash() == "backed up"
 
 
 @pytest.mark.parametrize("fault", ["missing", "empty", "text", "cut", "changed"])
