@@ -1,12 +1,14 @@
 """Whatever stops in the middle of `redis-lock failover`, the group ends with one master."""
 
+import re
 import signal
+import socket
 import subprocess
 
 import pytest
 from doctor_report import faults
 from processes import Process
-from servers import Server, eventually
+from servers import PATIENCE_S, Server, eventually
 from setups import is_master
 from site_under_test import Site, url
 from watched_group import LEASE_MS, PING_PERIOD, Group, await_rounds, calls, expect_no_pause, keeping_writes, named_port
@@ -75,6 +77,51 @@ def test_the_first_sentinel_stops(site: Site, moment: str) -> None:
         assert first.process.poll() is not None
         new = group.expect_new_master()
     assert new.call("LOCK.EXTEND", "held", "alice", LEASE_MS) == 1
+
+
+def test_it_goes_on_if_the_other_replica_already_follows_the_first_choice(site: Site) -> None:
+    group = Group(site, sentinels=3)
+    with keeping_writes(group):
+        program = group.start_failover()
+        promoted = group.await_promotion()
+        group.sentinels[0].freeze()
+        (other,) = (replica for replica in group.replicas if replica is not promoted)
+        other.call("REPLICAOF", "127.0.0.1", promoted.port)
+        assert program.wait() == 0, program.read()
+        group.sentinels[0].kill()
+        group.expect_new_master()
+
+
+def test_another_failover_corrects_a_sentinel_that_has_named_the_first_choice(site: Site) -> None:
+    """Without it, the sentinel can have the same epoch as the others, and would never change its mind."""
+    group = Group(site, sentinels=3)
+    first = group.sentinels[0]
+    first.call("SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion")
+    site.shell("redis-lock failover && redis-lock failover")
+    assert first.start()
+    eventually("it agrees", lambda: named_port(first) == group.find_master())
+    group.expect_one_master()
+
+
+def test_going_back_drops_the_news_that_the_pause_has_held_back(site: Site) -> None:
+    group = Group(site)
+    program = start_beside_lag(group)
+    with socket.create_connection(("127.0.0.1", group.old.port), PATIENCE_S) as sentinel:
+        sentinel.sendall(b"CLIENT SETNAME sentinel-1-cmd\r\nPUBLISH news 1\r\n")
+        assert sentinel.recv(5) == b"+OK\r\n"
+        program.process.terminate()
+        assert sentinel.recv(1) == b""
+
+
+def test_it_names_the_cure_for_a_promoted_replica_that_is_frozen(site: Site) -> None:
+    group = Group(site)
+    program = group.start_failover()
+    promoted = group.await_promotion()
+    promoted.freeze()
+    [cure] = re.findall(rf":{promoted.port}: .* run (REPLICAOF .*) there", program.read())
+    promoted.thaw()
+    promoted.call(*cure.split())
+    expect_former_state(group)
 
 
 def test_a_frozen_leader_promotes_nobody_when_it_resumes(site: Site) -> None:
@@ -208,9 +255,10 @@ def test_it_demotes_nobody_while_only_one_sentinel_knows_the_successor(site: Sit
 
 def test_it_succeeds_only_when_the_others_follow(site: Site) -> None:
     group = Group(site, module=False)
-    for replica in group.replicas:
+    program = start_beside_lag(group)
+    for replica in reversed(group.replicas):
         replica.call("ACL", "SETUSER", "default", "-psync", "-sync")
-    program = group.start_failover()
+    group.replicas[0].call("CLIENT", "UNPAUSE")
     new = group.await_promotion()
     eventually("the old master's role is saved", lambda: calls(group.old, "config|rewrite"))
     with pytest.raises(subprocess.TimeoutExpired):

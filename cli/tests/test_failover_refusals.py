@@ -75,8 +75,39 @@ def test_the_master_could_not_log_in_as_a_replica(site: Site) -> None:
         replica.call("CONFIG", "SET", "masterauth", "secret")
     site.url = site.url.replace("://", "://:secret@")
     error = refusal(group, 1)
-    assert f"{name(group.old)} could not log in" in error
+    assert f"would refuse {name(group.old)} as its replica" in error
     assert "secret" not in error
+
+
+def test_the_master_has_a_password_that_the_replicas_do_not_expect(site: Site) -> None:
+    group = Group(site)
+    group.old.call("CONFIG", "SET", "masterauth", "secret")
+    assert f"would refuse {name(group.old)} as its replica" in refusal(group, 1)
+
+
+def test_a_replica_forbids_replication(site: Site) -> None:
+    group = Group(site)
+    group.replicas[0].call("ACL", "SETUSER", "default", "-psync")
+    assert f"{name(group.replicas[0])} would refuse" in refusal(group, 1)
+
+
+def test_a_replica_would_be_a_full_master(site: Site) -> None:
+    group = Group(site)
+    group.replicas[0].call("CONFIG", "SET", "maxmemory", 1)
+    assert f"{name(group.replicas[0])} is above its maxmemory" in refusal(group, 1)
+
+
+def test_hidden_replicas_must_be_connected(site: Site) -> None:
+    group = Group(site, module=False)
+    group.sentinel.call("SENTINEL", "DEBUG", "info-period", 1000)
+    for replica in group.replicas:
+        replica.call("CONFIG", "SET", "replica-announced", "no")
+    eventually("the sentinel hides both", lambda: not group.sentinel.call("SENTINEL", "REPLICAS", "main"))
+    group.replicas[0].call("REPLICAOF", "127.0.0.1", free_port())
+    assert "replica-announced no" in refusal(group, 1)
+    group.replicas[0].call("REPLICAOF", "127.0.0.1", group.old.port)
+    site.shell("redis-lock failover")
+    group.expect_new_master()
 
 
 def test_no_replica_may_be_promoted(site: Site) -> None:

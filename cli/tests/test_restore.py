@@ -66,7 +66,9 @@ def test_the_backup_and_later_writes_survive_restarts(site: Site, has_include: b
     assert server.call("LOCK.FENCE", "k", terminal.token) == 1
 
 
-@pytest.mark.parametrize("step", ["redis-check-rdb", "cp ", "chown ", "systemctl stop", "rm -f", "mv --backup", "tee -a"])
+@pytest.mark.parametrize(
+    "step", ["redis-check-rdb", "cp ", "chown ", "systemctl stop", "rm -f", "mv --backup", "tee -a"]
+)
 def test_a_step_that_fails_before_the_start_leaves_the_newest_data(site: Site, step: str) -> None:
     terminal = BackedUp(site)
     terminal.paste(RESTORE, step).expect_stop_at(step)

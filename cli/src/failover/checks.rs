@@ -102,6 +102,9 @@ fn check(
     }
     let mut group = Group::gather(master, sentinels)?;
     check_servers(&mut group)?;
+    for report in sentinels.reports() {
+        check_hidden_replicas(report, &group)?;
+    }
     sentinels.candidate()?;
     for replica in &mut group.replicas {
         permissions::check_replica(replica)?;
@@ -149,6 +152,18 @@ fn check_sentinel(report: &Report, latest: &Report, master: &Member) -> Checked 
     Ok(())
 }
 
+/// The sentinel does not tell their addresses, so the program finds them only through the master.
+fn check_hidden_replicas(report: &Report, group: &Group) -> Result {
+    let is_listed = |replica: &&Member| report.replicas.iter().any(|it| it.id() == replica.id());
+    let found = group.replicas.iter().filter(|it| !is_listed(it)).count();
+    match report.hidden_replicas() > found {
+        true => Err(report.failure(
+            "could promote a replica with replica-announced no that is not connected to the master",
+        )),
+        false => Ok(()),
+    }
+}
+
 fn check_servers(group: &mut Group) -> Result {
     let master = &group.master;
     if group.replicas.is_empty() {
@@ -156,6 +171,10 @@ fn check_servers(group: &mut Group) -> Result {
     }
     if let Some(replica) = group.replicas.iter().find(|it| !it.at_start.follows(&master.at_start)) {
         return Err(replica.failure(&format!("is no connected replica of {}", master.name())));
+    }
+    let is_worse = |it: &&Member| it.at_start.is_full() && !master.at_start.is_full();
+    if let Some(replica) = group.replicas.iter().find(is_worse) {
+        return Err(replica.failure("is above its maxmemory, so it would refuse writes"));
     }
     for member in group.members() {
         if let Some(problem) = member.at_start.unrecovered() {

@@ -1,7 +1,7 @@
 //! Makes the other servers follow the new master, and checks that the group works.
 
 use super::group::Group;
-use super::member::{Client, Member, State};
+use super::member::{Member, State};
 use super::pause::Pause;
 use super::sentinels::Sentinels;
 use super::switch::Promotion;
@@ -10,7 +10,7 @@ use crate::clock::now;
 use crate::failure::Result;
 use crate::output::Output;
 use crate::server::beside;
-use redis_lock_client::redis::{cmd, pipe};
+use redis_lock_client::redis::cmd;
 use std::thread;
 use std::time::Duration;
 
@@ -64,18 +64,7 @@ fn demote(old: &mut Member, successor: &Place, pause: &Pause) -> Result {
     old.follow(successor)?;
     // Paused LOCK commands get READONLY, which shows that they have not run, so the packages repeat
     // them. Many other clients report that error, but repeat a write after a closed connection.
-    let is_paused = |it: &&Client| it.field("flags").contains('b');
-    let is_ours = |it: &Client| it.field("cmd").starts_with("lock.");
-    let killed = old.clients().and_then(|clients| {
-        let mut kills = pipe();
-        for client in clients.iter().filter(is_paused).filter(|it| !is_ours(it)) {
-            kills.cmd("CLIENT").arg(&["KILL", "ID", client.field("id")]);
-        }
-        match kills.is_empty() {
-            true => Ok(()),
-            false => old.link.call_all(&kills),
-        }
-    });
+    let killed = old.disconnect_waiting(|client| !client.field("cmd").starts_with("lock."));
     pause.end(old).and(killed)
 }
 
@@ -89,7 +78,7 @@ fn disconnect_clients(old: &mut Member) -> Result {
 
 /// The pause has a hole if somebody ends it, or if this program stalls for its whole length.
 fn check_writes(old: &Member, last_state: &State, new: &Member) -> Result {
-    match new.at_start.has_all_of(last_state) {
+    match new.at_start.continues_after(last_state) {
         true => Ok(()),
         false => Err(new.failure(&format!("lacks the last writes of {}", old.name()))),
     }

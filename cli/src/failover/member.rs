@@ -5,7 +5,7 @@ use super::link::Link;
 use crate::failure::{FAILED, Failure, Result};
 use crate::output::time;
 use crate::server::{Server, explain, listed_replicas};
-use redis_lock_client::redis::{Cmd, ConnectionInfo, FromRedisValue, InfoDict, cmd};
+use redis_lock_client::redis::{Cmd, ConnectionInfo, FromRedisValue, InfoDict, cmd, pipe};
 use std::collections::HashMap;
 
 /// The key of a write that the server refuses in any case.
@@ -57,6 +57,20 @@ impl Member {
         Ok(String::from_utf8_lossy(&list).lines().map(|line| Client(line.to_owned())).collect())
     }
 
+    /// Closes the connections that a pause or a wait holds back, if they match.
+    pub fn disconnect_waiting(&mut self, matches: impl Fn(&Client) -> bool) -> Result {
+        let mut kills = pipe();
+        for client in self.clients()? {
+            if client.field("flags").contains('b') && matches(&client) {
+                kills.cmd("CLIENT").arg(&["KILL", "ID", client.field("id")]);
+            }
+        }
+        match kills.is_empty() {
+            true => Ok(()),
+            false => self.link.call_all(&kills),
+        }
+    }
+
     pub fn follow(&mut self, (host, port): &Place) -> Result {
         self.link.call(cmd("REPLICAOF").arg(host).arg(port))
     }
@@ -90,7 +104,8 @@ pub fn write_probe() -> Cmd {
 
 impl State {
     fn read(link: &mut Link) -> Result<Self> {
-        let info: Vec<u8> = link.call(cmd("INFO").arg(&["server", "replication", "redislock"]))?;
+        let info: Vec<u8> =
+            link.call(cmd("INFO").arg(&["server", "memory", "replication", "redislock"]))?;
         Ok(Self(InfoDict::new(&String::from_utf8_lossy(&info))))
     }
 
@@ -128,12 +143,24 @@ impl State {
 
     /// Returns whether this server has all that `master` has written.
     pub fn has_all_of(&self, master: &Self) -> bool {
-        let offset = master.number("master_repl_offset");
-        match self.is_master() {
-            // A promoted replica remembers the first offset that its former master has not sent.
-            true => self.number("second_repl_offset") > offset,
-            false => self.follows(master) && self.number("slave_repl_offset") >= offset,
+        if self.text("master_replid2") == master.text("master_replid") {
+            return self.continues_after(master);
         }
+        self.follows(master)
+            && self.number("slave_repl_offset") >= master.number("master_repl_offset")
+    }
+
+    /// Returns whether the latest promotion came after the last write of `master`. A promoted server
+    /// and its replicas remember the first offset that their former master has not sent.
+    pub fn continues_after(&self, master: &Self) -> bool {
+        self.number("second_repl_offset") > master.number("master_repl_offset")
+    }
+
+    /// Returns whether the server would refuse writes as a master. A replica ignores its limit.
+    pub fn is_full(&self) -> bool {
+        let used = self.number("used_memory") - self.number("mem_not_counted_for_evict");
+        let limit = self.number("maxmemory");
+        limit > 0 && used > limit && self.text("maxmemory_policy") == "noeviction"
     }
 
     /// Returns the reason for which another server must not stop yet. A failover now could cost
@@ -151,6 +178,10 @@ impl State {
 }
 
 impl Client {
+    pub fn is_sentinel(&self) -> bool {
+        self.field("name").starts_with("sentinel-")
+    }
+
     pub fn field(&self, name: &str) -> &str {
         let value = |pair| str::strip_prefix(pair, name)?.strip_prefix('=');
         self.0.split(' ').find_map(value).unwrap_or_default()

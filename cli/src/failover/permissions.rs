@@ -1,11 +1,11 @@
 //! Finds the commands and logins that a server would refuse halfway through the failover.
 
 use super::group::Group;
-use super::link::refusal;
+use super::link::{Link, refusal};
 use super::member::{Member, write_probe};
 use crate::failure::Result;
-use crate::server::{Server, explain, has_failed_login};
-use redis_lock_client::redis::{Cmd, RedisConnectionInfo, cmd};
+use crate::server::{Server, explain, needs_login};
+use redis_lock_client::redis::{Cmd, cmd};
 use std::collections::BTreeSet;
 
 /// The commands that the program sends to each server.
@@ -21,6 +21,7 @@ const OF_MASTER: [&str; 5] = [
 /// A sentinel promotes a replica with these commands, and SLAVEOF or REPLICAOF. They are one
 /// transaction, so each refusal stops all.
 const OF_SENTINEL: [&str; 4] = ["MULTI", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"];
+const PSYNC: &str = "PSYNC ? -1";
 
 pub fn check_master(master: &mut Member) -> Result {
     rehearse(master, OF_ALL.into_iter().chain(OF_MASTER).map(command).collect())
@@ -57,15 +58,9 @@ fn rehearse(server: &mut Member, commands: Vec<Cmd>) -> Result {
 /// A sentinel ignores the replies to its commands. It would wait for the promotion in vain.
 fn check_sentinel_users(replica: &mut Member) -> Result {
     let clients = replica.clients()?;
-    let of_sentinels = clients.iter().filter(|it| it.field("name").starts_with("sentinel-"));
+    let of_sentinels = clients.iter().filter(|it| it.is_sentinel());
     for user in BTreeSet::from_iter(of_sentinels.map(|it| it.field("user"))) {
-        let mut is_denied = |line: &str| {
-            let words = Vec::from_iter(line.split(' '));
-            // An error tells nothing: the program may lack this permission, or the command another name.
-            let verdict =
-                replica.link.call::<String>(cmd("ACL").arg("DRYRUN").arg(user).arg(words));
-            verdict.is_ok_and(|it| it != "OK")
-        };
+        let mut is_denied = |line| forbids(replica, user.as_bytes(), line);
         let denied = match is_denied("SLAVEOF NO ONE") && is_denied("REPLICAOF NO ONE") {
             true => Some("SLAVEOF"),
             false => OF_SENTINEL.into_iter().find(|line| is_denied(line)),
@@ -77,33 +72,56 @@ fn check_sentinel_users(replica: &mut Member) -> Result {
     Ok(())
 }
 
+/// Returns `false` after an error: the program may lack this permission, or the command may have
+/// another name.
+fn forbids(server: &mut Member, user: &[u8], line: &str) -> bool {
+    let words = Vec::from_iter(line.split(' '));
+    let verdict = server.link.call::<String>(cmd("ACL").arg("DRYRUN").arg(user).arg(words));
+    verdict.is_ok_and(|it| it != "OK")
+}
+
 /// Tries each server's `masteruser` and `masterauth` on each replica that may become its master.
 /// A master that has never been a replica often lacks them.
 pub fn check_replication_logins(group: &mut Group) -> Result {
-    let candidates = Vec::from_iter(group.replicas.iter().map(|it| it.link.host().clone()));
+    let mut logins = Vec::new();
     for member in group.members() {
-        let Some(login) = replication_login(member)? else { continue };
-        for host in candidates.iter().filter(|it| it.addr() != member.link.host().addr()) {
-            let outcome = Server::connect(&host.clone().set_redis_settings(login.clone()));
-            if outcome.is_err_and(|failure| has_failed_login(&failure)) {
-                let cure = "correct its masteruser and masterauth";
-                let problem = format!("could not log in to {} as its replica: {cure}", host.addr());
-                return Err(member.failure(&problem));
+        logins.push(Login {
+            owner: member.name().to_owned(),
+            user: member.setting("masteruser")?,
+            password: member.setting("masterauth")?,
+        });
+    }
+    for candidate in &mut group.replicas {
+        for login in &logins {
+            if login.owner != candidate.name() && !login.works_on(candidate)? {
+                let owner = &login.owner;
+                return Err(candidate.failure(&format!(
+                    "would refuse {owner} as its replica: correct that server's masteruser and \
+                     masterauth, and allow PSYNC"
+                )));
             }
         }
     }
     Ok(())
 }
 
-/// Returns `None` for a login that is not UTF-8, which the program cannot send.
-fn replication_login(server: &mut Member) -> Result<Option<RedisConnectionInfo>> {
-    let user = String::from_utf8(server.setting("masteruser")?);
-    let password = String::from_utf8(server.setting("masterauth")?);
-    let login = RedisConnectionInfo::default();
-    Ok(match (user, password) {
-        (_, Ok(password)) if password.is_empty() => Some(login),
-        (Ok(user), Ok(password)) if user.is_empty() => Some(login.set_password(password)),
-        (Ok(user), Ok(password)) => Some(login.set_username(user).set_password(password)),
-        _ => None,
-    })
+/// The login that a server uses as a replica.
+struct Login {
+    owner: String,
+    user: Vec<u8>,
+    password: Vec<u8>,
+}
+
+impl Login {
+    fn works_on(&self, master: &mut Member) -> Result<bool> {
+        let host = master.link.host();
+        if self.password.is_empty() {
+            return Ok(!needs_login(host)? && !forbids(master, b"default", PSYNC));
+        }
+        // Unlike a login with the name `default`, one without a name fails on an open server.
+        let user = Some(self.user.as_slice()).filter(|it| !it.is_empty());
+        let mut probe = Link::new(host.clone(), Server::connect);
+        let refusal = probe.refusal(cmd("AUTH").arg(user).arg(&self.password))?;
+        Ok(refusal.is_none() && !forbids(master, user.unwrap_or(b"default"), PSYNC))
+    }
 }

@@ -126,13 +126,19 @@ impl Report {
         self.named == *place || is_named(&self.master) || self.replicas.iter().any(is_named)
     }
 
+    /// Returns the number of replicas with `replica-announced no`. It can promote them too.
+    pub fn hidden_replicas(&self) -> usize {
+        let known: usize = self.master.text("num-slaves").parse().unwrap_or_default();
+        known.saturating_sub(self.replicas.len())
+    }
+
     /// Fails with the reason for which this sentinel would promote no replica.
     pub fn can_promote(&self) -> Result {
         self.has_permissions.clone()?;
         let is_fit = |it: &Entry| it.is_up() && it.text("slave-priority") != "0";
         let problem = if self.is_tilted {
             "is in TILT mode, which lasts for 30 s after a stall".to_owned()
-        } else if !self.replicas.iter().any(is_fit) {
+        } else if !self.replicas.iter().any(is_fit) && self.hidden_replicas() == 0 {
             let master = name_of(&self.named);
             format!("reaches no replica of {master} with a replica-priority above 0")
         } else {

@@ -158,6 +158,11 @@ impl Sentinels {
         self.await_reports();
     }
 
+    /// Returns whether the program has sent an order to any sentinel.
+    pub fn have_orders(&self) -> bool {
+        self.all.iter().any(|it| !matches!(it.request, Request::None))
+    }
+
     /// Returns the sentinels that were asked to promote a replica, and no longer answer.
     pub fn lost(&self) -> Vec<String> {
         let is_lost = |it: &&Watched| !matches!(it.request, Request::None) && it.report().is_none();

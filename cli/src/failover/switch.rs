@@ -2,7 +2,7 @@
 
 use super::Place;
 use super::group::Group;
-use super::member::State;
+use super::member::{Client, Member, State};
 use super::pause::Pause;
 use super::sentinel::Report;
 use super::sentinels::Sentinels;
@@ -123,13 +123,12 @@ fn go_back(group: &mut Group, sentinels: &Sentinels, pause: &Pause, cause: Failu
             false => cause.and(&failure.message).and(advice),
         };
     }
-    let mut steps = vec![pause.end(master), pause.resume_pings(master)];
-    for replica in &mut group.replicas {
-        let former = replica.at_start.master();
-        let has_changed = replica.state().is_ok_and(|state| state.master() != former);
-        if let Some(former) = former.filter(|_| has_changed) {
-            steps.push(replica.follow(&former).and_then(|()| replica.save()));
-        }
+    // The pause can hold back the news of a stopped sentinel. The others would adopt its successor
+    // just as that server becomes a replica again.
+    let silenced = master.disconnect_waiting(Client::is_sentinel);
+    let mut steps = vec![silenced, pause.end(master), pause.resume_pings(master)];
+    if sentinels.have_orders() {
+        steps.extend(group.replicas.iter_mut().map(lead_back));
     }
     let mut failure = cause.and(&format!("{} is still the master", group.master.name()));
     for problem in steps.into_iter().filter_map(Result::err) {
@@ -139,4 +138,19 @@ fn go_back(group: &mut Group, sentinels: &Sentinels, pause: &Pause, cause: Failu
         failure = failure.and(&format!("{sentinel} may still fail over if it is only frozen"));
     }
     failure
+}
+
+fn lead_back(replica: &mut Member) -> Result {
+    let Some(former) = replica.at_start.master() else { return Ok(()) };
+    let outcome = match replica.state() {
+        Ok(state) if state.master().as_ref() == Some(&former) => return Ok(()),
+        Ok(_) => replica.follow(&former),
+        Err(failure) => Err(failure),
+    };
+    // After its RESET, a sentinel may no longer know this server, and would never demote it.
+    let (host, port) = &former;
+    outcome.map_err(|it| {
+        it.and(&format!("it may be a master, so run REPLICAOF {host} {port} there"))
+    })?;
+    replica.save()
 }
