@@ -124,7 +124,7 @@ fn claim(master: &mut Member) -> Result {
     master.link.call::<()>(cmd("CLIENT").arg("SETNAME").arg(CLIENT_NAME))?;
     let claims = master.clients()?.iter().filter(|it| it.field("name") == CLIENT_NAME).count();
     if claims > 1 {
-        return Err(master.failure("is in the hands of another redis-lock failover"));
+        return Err(master.failure("is in another run of redis-lock failover"));
     }
     // An earlier run may have ended since the first look at the master.
     let state = master.state()?;
@@ -158,7 +158,8 @@ fn check_hidden_replicas(report: &Report, group: &Group) -> Result {
     let found = group.replicas.iter().filter(|it| !is_listed(it)).count();
     match report.hidden_replicas() > found {
         true => Err(report.failure(
-            "could promote a replica with replica-announced no that is not connected to the master",
+            "knows a replica with replica-announced no that is not connected to the master: \
+             start it, or run SENTINEL RESET on each sentinel if it is gone",
         )),
         false => Ok(()),
     }
@@ -173,7 +174,7 @@ fn check_servers(group: &mut Group) -> Result {
         return Err(replica.failure(&format!("is no connected replica of {}", master.name())));
     }
     let is_worse = |it: &&Member| it.at_start.is_full() && !master.at_start.is_full();
-    if let Some(replica) = group.replicas.iter().find(is_worse) {
+    if let Some(replica) = group.replicas.iter().filter(|it| it.is_eligible()).find(is_worse) {
         return Err(replica.failure("is above its maxmemory, so it would refuse writes"));
     }
     for member in group.members() {

@@ -91,7 +91,7 @@ pub fn check_replication_logins(group: &mut Group) -> Result {
             password: member.setting("masterauth")?,
         });
     }
-    for candidate in &mut group.replicas {
+    for candidate in group.replicas.iter_mut().filter(|it| it.is_eligible()) {
         for login in &logins {
             if login.owner != candidate.name() && !login.works_on(candidate)? {
                 let owner = &login.owner;
@@ -114,13 +114,15 @@ struct Login {
 
 impl Login {
     fn works_on(&self, master: &mut Member) -> Result<bool> {
-        let host = master.link.host();
         if self.password.is_empty() {
-            return Ok(!needs_login(host)? && !forbids(master, b"default", PSYNC));
+            // The replica may log in with its certificate, which the program cannot try.
+            let by_certificate: String = master.setting("tls-auth-clients-user")?;
+            return Ok(!matches!(by_certificate.as_str(), "" | "off")
+                || !needs_login(master.link.host())? && !forbids(master, b"default", PSYNC));
         }
         // Unlike a login with the name `default`, one without a name fails on an open server.
         let user = Some(self.user.as_slice()).filter(|it| !it.is_empty());
-        let mut probe = Link::new(host.clone(), Server::connect);
+        let mut probe = Link::new(master.link.host().clone(), Server::connect);
         let refusal = probe.refusal(cmd("AUTH").arg(user).arg(&self.password))?;
         Ok(refusal.is_none() && !forbids(master, user.unwrap_or(b"default"), PSYNC))
     }
