@@ -3,8 +3,8 @@
 import pytest
 from servers import Server, eventually, free_port
 from setups import has_recovered
-from site_under_test import Site, url
-from watched_group import LEASE_MS, Group, await_rounds, calls
+from site_under_test import Site, choose_server, url
+from watched_group import LEASE_MS, Group, await_rounds, calls, production
 
 CHANGES = ["client|pause", "client|kill", "config|set", "config|rewrite", "replicaof", "slaveof"]
 
@@ -79,6 +79,26 @@ def test_the_master_could_not_log_in_as_a_replica(site: Site) -> None:
     assert "secret" not in error
 
 
+@pytest.mark.parametrize("obstacle", ["tls-replication no", "tls-auth-clients no", "tls-auth-clients-user off"])
+def test_the_master_has_no_password_and_its_certificate_would_not_count(
+    site: Site, monkeypatch: pytest.MonkeyPatch, obstacle: str
+) -> None:
+    choose_server(monkeypatch, "valkey-9")
+    with production(site) as setup:
+        eventually("the group has recovered", lambda: all(map(has_recovered, setup.data_servers())))
+        for server in setup.data_servers():
+            server.call("CONFIG", "SET", "tls-auth-clients", "optional", "tls-auth-clients-user", "CN")
+        setup.server.call("CONFIG", "SET", "masteruser", "", "masterauth", "")
+        hindered = setup.server if obstacle == "tls-replication no" else setup.replicas[0]
+        hindered.call("CONFIG", "SET", *obstacle.split())
+        program = setup.start_failover()
+        site.running.append(program)
+        error = program.read()
+        assert program.wait() == 1
+        assert "would refuse" in error
+        assert "nothing has changed" in error
+
+
 def test_the_master_has_a_password_that_the_replicas_do_not_expect(site: Site) -> None:
     group = Group(site)
     group.old.call("CONFIG", "SET", "masterauth", "secret")
@@ -94,6 +114,13 @@ def test_a_replica_forbids_replication(site: Site) -> None:
 def test_a_replica_would_be_a_full_master(site: Site) -> None:
     group = Group(site)
     group.replicas[0].call("CONFIG", "SET", "maxmemory", 1)
+    assert f"{name(group.replicas[0])} is above its maxmemory" in refusal(group, 1)
+
+
+def test_a_sentinel_could_promote_a_full_replica_by_its_former_priority(site: Site) -> None:
+    group = Group(site, module=False)
+    group.sentinel.call("SENTINEL", "DEBUG", "info-period", 600_000)
+    group.replicas[0].call("CONFIG", "SET", "replica-priority", 0, "maxmemory", 1)
     assert f"{name(group.replicas[0])} is above its maxmemory" in refusal(group, 1)
 
 

@@ -8,9 +8,10 @@ from typing import Any
 import redis
 from load import repeating, writing
 from processes import Process
+from production import SentinelProduction
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from servers import Server, eventually
+from servers import MODULE, Server, eventually
 from setups import has_recovered, is_master, succeeds
 from site_under_test import Site, url
 
@@ -109,6 +110,14 @@ class Group:
             assert roles == ([] if server is master else [f"replicaof 127.0.0.1 {master.port}"])
             assert f"{PING_PERIOD} 1000000" not in saved
         return master
+
+
+@contextmanager
+def production(site: Site) -> Iterator[SentinelProduction]:
+    folder = site.folder / "production"
+    folder.mkdir()
+    with ExitStack() as cleanup:
+        yield SentinelProduction(folder, MODULE, cleanup)
 
 
 def named_port(sentinel: Server) -> int:

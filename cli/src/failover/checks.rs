@@ -101,7 +101,7 @@ fn check(
         check_sentinel(report, latest, &master)?;
     }
     let mut group = Group::gather(master, sentinels)?;
-    check_servers(&mut group)?;
+    check_servers(&mut group, sentinels)?;
     for report in sentinels.reports() {
         check_hidden_replicas(report, &group)?;
     }
@@ -109,7 +109,7 @@ fn check(
     for replica in &mut group.replicas {
         permissions::check_replica(replica)?;
     }
-    permissions::check_replication_logins(&mut group)?;
+    permissions::check_replication_logins(&mut group, sentinels)?;
     Ok(Verdict::Ready(Box::new(group)))
 }
 
@@ -165,7 +165,7 @@ fn check_hidden_replicas(report: &Report, group: &Group) -> Result {
     }
 }
 
-fn check_servers(group: &mut Group) -> Result {
+fn check_servers(group: &mut Group, sentinels: &Sentinels) -> Result {
     let master = &group.master;
     if group.replicas.is_empty() {
         return Err(master.failure("has no replica"));
@@ -174,7 +174,9 @@ fn check_servers(group: &mut Group) -> Result {
         return Err(replica.failure(&format!("is no connected replica of {}", master.name())));
     }
     let is_worse = |it: &&Member| it.at_start.is_full() && !master.at_start.is_full();
-    if let Some(replica) = group.replicas.iter().filter(|it| it.is_eligible()).find(is_worse) {
+    if let Some(replica) =
+        group.replicas.iter().filter(|it| sentinels.could_choose(it)).find(is_worse)
+    {
         return Err(replica.failure("is above its maxmemory, so it would refuse writes"));
     }
     for member in group.members() {

@@ -38,11 +38,6 @@ impl Member {
         self.at_start.id()
     }
 
-    /// Returns whether a sentinel may promote this replica.
-    pub fn is_eligible(&self) -> bool {
-        self.at_start.text("slave_priority") != "0"
-    }
-
     pub fn failure(&self, problem: &str) -> Failure {
         Failure::new(FAILED, format!("{} {problem}", self.name()))
     }

@@ -3,6 +3,7 @@
 use super::group::Group;
 use super::link::{Link, refusal};
 use super::member::{Member, write_probe};
+use super::sentinels::Sentinels;
 use crate::failure::Result;
 use crate::server::{Server, explain, needs_login};
 use redis_lock_client::redis::{Cmd, cmd};
@@ -82,16 +83,17 @@ fn forbids(server: &mut Member, user: &[u8], line: &str) -> bool {
 
 /// Tries each server's `masteruser` and `masterauth` on each replica that may become its master.
 /// A master that has never been a replica often lacks them.
-pub fn check_replication_logins(group: &mut Group) -> Result {
+pub fn check_replication_logins(group: &mut Group, sentinels: &Sentinels) -> Result {
     let mut logins = Vec::new();
     for member in group.members() {
         logins.push(Login {
             owner: member.name().to_owned(),
             user: member.setting("masteruser")?,
             password: member.setting("masterauth")?,
+            has_certificate: member.setting::<String>("tls-replication")? == "yes",
         });
     }
-    for candidate in group.replicas.iter_mut().filter(|it| it.is_eligible()) {
+    for candidate in group.replicas.iter_mut().filter(|it| sentinels.could_choose(it)) {
         for login in &logins {
             if login.owner != candidate.name() && !login.works_on(candidate)? {
                 let owner = &login.owner;
@@ -110,15 +112,17 @@ struct Login {
     owner: String,
     user: Vec<u8>,
     password: Vec<u8>,
+    has_certificate: bool,
 }
 
 impl Login {
     fn works_on(&self, master: &mut Member) -> Result<bool> {
         if self.password.is_empty() {
             // The replica may log in with its certificate, which the program cannot try.
-            let by_certificate: String = master.setting("tls-auth-clients-user")?;
-            return Ok(!matches!(by_certificate.as_str(), "" | "off")
-                || !needs_login(master.link.host())? && !forbids(master, b"default", PSYNC));
+            if self.has_certificate && logs_in_by_certificate(master)? {
+                return Ok(true);
+            }
+            return Ok(!needs_login(master.link.host())? && !forbids(master, b"default", PSYNC));
         }
         // Unlike a login with the name `default`, one without a name fails on an open server.
         let user = Some(self.user.as_slice()).filter(|it| !it.is_empty());
@@ -126,4 +130,12 @@ impl Login {
         let refusal = probe.refusal(cmd("AUTH").arg(user).arg(&self.password))?;
         Ok(refusal.is_none() && !forbids(master, user.unwrap_or(b"default"), PSYNC))
     }
+}
+
+/// Returns whether the server asks for a client's certificate, and reads a user's name from it.
+fn logs_in_by_certificate(server: &mut Member) -> Result<bool> {
+    let is_asking = server.setting::<String>("tls-auth-clients")? != "no";
+    // Older servers lack this setting.
+    let field: String = server.setting("tls-auth-clients-user")?;
+    Ok(is_asking && !matches!(field.as_str(), "" | "off"))
 }

@@ -135,7 +135,7 @@ impl Report {
     /// Fails with the reason for which this sentinel would promote no replica.
     pub fn can_promote(&self) -> Result {
         self.has_permissions.clone()?;
-        let is_fit = |it: &Entry| it.is_up() && it.text("slave-priority") != "0";
+        let is_fit = |it: &Entry| it.is_up() && it.has_priority();
         let problem = if self.is_tilted {
             "is in TILT mode, which lasts for 30 s after a stall".to_owned()
         } else if !self.replicas.iter().any(is_fit) && self.hidden_replicas() == 0 {
@@ -171,6 +171,11 @@ impl Entry {
 
     pub fn is_up(&self) -> bool {
         !self.has_flag("s_down") && !self.has_flag("disconnected")
+    }
+
+    /// Returns whether the replica's priority was above 0 when the sentinel last asked it.
+    pub fn has_priority(&self) -> bool {
+        self.text("slave-priority") != "0"
     }
 
     /// Returns whether the server was a master when the sentinel last asked it.

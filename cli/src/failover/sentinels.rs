@@ -1,6 +1,7 @@
 //! Keeps the latest report of each sentinel. Each has a thread of its own, so that a silent sentinel
 //! does not lengthen the pause.
 
+use super::member::Member;
 use super::sentinel::{Order, Report, Sentinel};
 use crate::failure::{Failure, NO_SERVER, Result};
 use crate::server::{beside, more_telling};
@@ -120,6 +121,14 @@ impl Sentinels {
     /// Returns whether a sentinel may be promoting a replica.
     pub fn are_failing_over(&self) -> bool {
         self.all.iter().any(Watched::is_awaited) || self.reports().any(Report::is_failing_over)
+    }
+
+    /// Returns whether a sentinel could choose this replica. For up to ten seconds after a change
+    /// of the priority, it can choose by the former value or by the new one.
+    pub fn could_choose(&self, replica: &Member) -> bool {
+        let mut entries = self.reports().flat_map(|report| &report.replicas);
+        replica.at_start.text("slave_priority") != "0"
+            || entries.any(|it| it.id() == replica.id() && it.has_priority())
     }
 
     /// Returns the position of a sentinel that can promote a replica, and has not been asked yet.
