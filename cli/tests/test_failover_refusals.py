@@ -85,7 +85,6 @@ def test_the_master_has_no_password_and_its_certificate_would_not_count(
 ) -> None:
     choose_server(monkeypatch, "valkey-9")
     with production(site) as setup:
-        eventually("the group has recovered", lambda: all(map(has_recovered, setup.data_servers())))
         for server in setup.data_servers():
             server.call("CONFIG", "SET", "tls-auth-clients", "optional", "tls-auth-clients-user", "CN")
         setup.server.call("CONFIG", "SET", "masteruser", "", "masterauth", "")

@@ -117,7 +117,9 @@ def production(site: Site) -> Iterator[SentinelProduction]:
     folder = site.folder / "production"
     folder.mkdir()
     with ExitStack() as cleanup:
-        yield SentinelProduction(folder, MODULE, cleanup)
+        setup = SentinelProduction(folder, MODULE, cleanup)
+        eventually("the group has recovered", lambda: all(map(has_recovered, setup.data_servers())))
+        yield setup
 
 
 def named_port(sentinel: Server) -> int:

@@ -126,7 +126,7 @@ fn claim(master: &mut Member) -> Result {
     if claims > 1 {
         return Err(master.failure("is in another run of redis-lock failover"));
     }
-    // An earlier run may have ended since the first look at the master.
+    // Another run may have replaced the master since this run read its role.
     let state = master.state()?;
     if !state.is_master() || state.text("master_failover_state") != "no-failover" {
         return Err(master.failure("is in another failover"));
@@ -174,9 +174,8 @@ fn check_servers(group: &mut Group, sentinels: &Sentinels) -> Result {
         return Err(replica.failure(&format!("is no connected replica of {}", master.name())));
     }
     let is_worse = |it: &&Member| it.at_start.is_full() && !master.at_start.is_full();
-    if let Some(replica) =
-        group.replicas.iter().filter(|it| sentinels.could_choose(it)).find(is_worse)
-    {
+    let mut candidates = group.replicas.iter().filter(|it| sentinels.could_choose(it));
+    if let Some(replica) = candidates.find(is_worse) {
         return Err(replica.failure("is above its maxmemory, so it would refuse writes"));
     }
     for member in group.members() {

@@ -123,8 +123,8 @@ impl Sentinels {
         self.all.iter().any(Watched::is_awaited) || self.reports().any(Report::is_failing_over)
     }
 
-    /// Returns whether a sentinel could choose this replica. For up to ten seconds after a change
-    /// of the priority, it can choose by the former value or by the new one.
+    /// Returns whether a sentinel could promote this replica. A sentinel caches the priority for up
+    /// to ten seconds, so both the cached and the current priority count.
     pub fn could_choose(&self, replica: &Member) -> bool {
         let mut entries = self.reports().flat_map(|report| &report.replicas);
         replica.at_start.text("slave_priority") != "0"
