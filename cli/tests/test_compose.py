@@ -1,0 +1,258 @@
+"""Runs the services of packaging/compose.yml as processes. A folder is a volume, and the network is on loopback."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+import yaml
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from releases import RELEASES
+from servers import MODULE, PATIENCE_S, PROGRAM, ROOT, eventually, free_port
+from tiers import require
+
+FILE = (ROOT / "packaging/compose.yml").read_text()
+SERVERS = ["redis-1", "redis-2", "redis-3"]
+SENTINELS = ["sentinel-1", "sentinel-2", "sentinel-3"]
+WAITING = "This volume is new. Waiting"
+# Sentinels that split their votes try again after 20 s.
+FAILOVER_LIMIT_S = 120
+
+
+class Project:
+    """All services share the address 127.0.0.1. So only the first server and the first sentinel listen on it."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.ports = {usual: free_port() for usual in (6379, 6380, 26379)}
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        settings = re.sub("(?m)^(loadmodule|bind|protected-mode) .*", "", (ROOT / "redis.conf").read_text())
+        (folder / "redis.conf").write_text(f"{settings}loadmodule {MODULE}\nport {self.ports[6379]}\n")
+        program = shutil.which(os.environ.get("REDIS_SERVER", "redis-server"))
+        assert program
+        # The file leaves the ports of servers and sentinels at their defaults.
+        wrapper = f'case $* in *--sentinel*) set -- "$@" --port {self.ports[26379]} ;; esac'
+        (folder / "redis-server").write_text(f'#!/bin/sh\n{wrapper}\nexec "{os.path.abspath(program)}" "$@"\n')
+        (folder / "redis-server").chmod(0o755)
+        self.read(FILE)
+
+    def read(self, text: str) -> None:
+        text = text.replace("$$", "$").replace("/usr/local/etc/redis", str(self.folder))
+        text = re.sub(r"\b(2?6379|6380)\b", lambda it: str(self.ports[int(it[0])]), text)
+        text = re.sub(r"(?<=[/,])172\.28\.0\.\d+(?=[,/])", rf"\g<0>:{self.ports[26379]}", text)
+        self.services = yaml.safe_load(text.replace("172.28.0.", "127.0.28."))["services"]
+
+    def environment(self, name: str) -> dict[str, str]:
+        path = f"{self.folder}:{Path(PROGRAM).parent}:{os.environ['PATH']}"
+        return {**os.environ, "PATH": path, **self.services[name]["environment"]}
+
+    def address(self, name: str) -> str:
+        address = self.environment(name)["ADDRESS"]
+        assert address.startswith("127."), "the file has other addresses"
+        return address
+
+    def up(self, *names: str) -> None:
+        for name in names:
+            if name in self.running:
+                continue
+            self.up(*self.services[name].get("depends_on", []))
+            assert self.address(name)
+            command = self.services[name]["command"]
+            if not name.endswith("-1"):
+                command = [word.replace(" 127.0.0.1", "") for word in command]
+            (self.folder / name).mkdir(exist_ok=True)
+            with (self.folder / f"{name}.log").open("w") as log:
+                self.running[name] = subprocess.Popen(
+                    command, cwd=self.folder / name, env=self.environment(name), stdout=log, start_new_session=True
+                )
+
+    def stop(self, *names: str) -> None:
+        for name in names:
+            process = self.running[name]
+            # A replica ignores the signal while it writes its first AOF.
+            eventually(f"{name} stops", lambda it=process: it.terminate() or it.poll() is not None)  # type: ignore[misc]
+            del self.running[name]
+
+    def remove_volumes(self, *names: str) -> None:
+        self.stop(*(name for name in names if name in self.running))
+        for name in names:
+            shutil.rmtree(self.folder / name)
+
+    def log(self, name: str) -> str:
+        return (self.folder / f"{name}.log").read_text()
+
+    def call(self, name: str, *words: object, host: str = "") -> Any:
+        """Returns None if the service does not answer, or refuses the command."""
+        port = self.ports[26379 if name in SENTINELS else 6379]
+        client = redis.Redis(
+            host or self.address(name), port, decode_responses=True, protocol=3, retry=Retry(NoBackoff(), 0)
+        )
+        with client, suppress(redis.RedisError):
+            return client.execute_command(*words)  # type: ignore[no-untyped-call]
+        return None
+
+    def await_group(self) -> str:
+        """Waits until all sentinels know a master with two connected replicas, and returns the master's name."""
+
+        def find_master() -> str:
+            roles = {name: self.call(name, "ROLE") or [""] * 4 for name in SERVERS}
+            masters = [name for name in SERVERS if roles[name][0] == "master"]
+            if len(masters) != 1 or len(roles[masters[0]][2]) != 2:
+                return ""
+            expected = {"status": "ok", "address": f"{self.address(masters[0])}:{self.ports[6379]}"}
+            expected |= {"name": "mymaster", "slaves": "2", "sentinels": "3"}
+            views = [(self.call(name, "INFO", "sentinel") or {}).get("master0", {}) for name in SENTINELS]
+            is_known = all({key: str(value) for key, value in view.items()} == expected for view in views)
+            has_links = all(role[3] == "connected" for name, role in roles.items() if name != masters[0])
+            return masters[0] if is_known and has_links else ""
+
+        return eventually("the group is complete", find_master, FAILOVER_LIMIT_S)
+
+    def write(self) -> str:
+        """Starts all services, and commits a value that reaches both replicas. Returns the master's name."""
+        self.up(*SENTINELS)
+        master = self.await_group()
+        token = eventually("a grant", lambda: self.call(master, "LOCK.ACQUIRE", "held", "alice", 600_000))
+        assert self.call(master, "LOCK.COMMIT", "held", token, "REPLICAS", 2, 3, "SET", "data", "kept") == ["OK"]
+        return master
+
+    def expect_data(self) -> None:
+        master = self.await_group()
+        assert [self.call(name, "GET", "data") for name in SERVERS] == ["kept"] * 3
+        eventually("a grant", lambda: self.call(master, "LOCK.ACQUIRE", "other", "bob", 1000))
+        assert self.call(master, "LOCK.EXTEND", "held", "alice", 600_000) == 1
+
+    def expect_waiting(self, name: str) -> None:
+        """Lets the service ask a sentinel several times. It must not have started by then."""
+
+        def count_connections() -> int:
+            info = eventually("a sentinel answers", lambda: self.call("sentinel-3", "INFO", "stats"))
+            looks.append(1)
+            return int(info["total_connections_received"]) - len(looks)
+
+        looks: list[int] = []
+        first = count_connections()
+        eventually("it asks", lambda: count_connections() > first + 10 or (self.folder / name / "redis.conf").exists())
+        assert not (self.folder / name / "redis.conf").exists()
+        assert self.log(name).count(WAITING) == 1
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[Project]:
+    project = Project(tmp_path)
+    yield project
+    for name, process in project.running.items():
+        print(name, project.log(name)[-3000:])
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def test_the_commands_of_the_files_comment_work(project: Project) -> None:
+    assert project.write() == "redis-1"
+    assert project.call("sentinel-1", "PING", host="127.0.0.1")
+    assert project.call("redis-1", "PING", host="127.0.0.1")
+    [job] = re.findall("run --rm client (.*)", FILE)
+    subprocess.run(job.split(), env=project.environment("client"), check=True, timeout=PATIENCE_S)
+    for command in re.findall("exec redis-1 redis-cli (CONFIG .*)", FILE):
+        assert all(project.call(name, *command.split()) for name in SERVERS)
+    project.stop(*SENTINELS, *SERVERS)
+    project.up(*SENTINELS)
+    project.expect_data()
+    assert project.call("redis-1", "CONFIG GET", "redislock.max-ttl-ms") == {"redislock.max-ttl-ms": "600000"}
+    doctor = [*project.services["client"]["command"], "--wait", "1m"]
+    subprocess.run(doctor, env=project.environment("client"), check=True)
+
+
+def test_each_master_gets_a_new_volume_and_the_data_stays(project: Project) -> None:
+    master = project.write()
+    # The second master is not the one of the first start.
+    for _ in range(2):
+        project.remove_volumes(master)
+        project.up(master)
+        project.expect_data()
+        assert WAITING in project.log(master)
+        replaced, master = master, project.await_group()
+        assert master != replaced
+
+
+def test_the_master_gets_a_new_volume_while_all_are_stopped(project: Project) -> None:
+    project.write()
+    project.stop(*SENTINELS, *SERVERS)
+    project.remove_volumes("redis-1")
+    project.up(*SENTINELS)
+    project.expect_data()
+
+
+def test_two_new_servers_wait_for_the_one_with_the_data(project: Project) -> None:
+    project.write()
+    project.stop("redis-3")
+    project.remove_volumes("redis-1", "redis-2")
+    project.up("redis-1", "redis-2")
+    project.expect_waiting("redis-1")
+    project.expect_waiting("redis-2")
+    project.up("redis-3")
+    assert project.await_group() == "redis-3"
+    assert [project.call(name, "GET", "data") for name in SERVERS] == ["kept"] * 3
+
+
+def test_new_sentinels_do_not_make_an_empty_server_the_master(project: Project) -> None:
+    project.write()
+    project.remove_volumes(*SENTINELS, "redis-1")
+    project.up(*SENTINELS)
+    project.expect_waiting("redis-1")
+    # The file's advice.
+    assert project.call("redis-2", "REPLICAOF", "NO", "ONE")
+    assert project.call("redis-3", "REPLICAOF", project.address("redis-2"), project.ports[6379])
+    project.read(FILE.replace("MASTER: 172.28.0.11", "MASTER: 172.28.0.12"))
+    project.remove_volumes(*SENTINELS)
+    project.up(*SENTINELS)
+    project.expect_data()
+
+
+def test_three_new_servers_begin_again(project: Project) -> None:
+    project.write()
+    project.remove_volumes(*SERVERS)
+    project.up(*SERVERS)
+    master = project.await_group()
+    assert eventually("a grant", lambda: project.call(master, "LOCK.ACQUIRE", "other", "bob", 1000))
+
+
+def test_a_server_that_waits_ends_on_sigterm(project: Project) -> None:
+    project.up("redis-1")
+    eventually("it waits", lambda: project.call("redis-1", "PING") is None and WAITING in project.log("redis-1"))
+    project.stop("redis-1")
+    assert not list((project.folder / "redis-1").iterdir())
+
+
+def test_the_volumes_of_the_last_release_start(project: Project) -> None:
+    shown = subprocess.run(
+        ["git", "show", f"{RELEASES['0.8.0'].commit}:packaging/compose.yml"], cwd=ROOT, capture_output=True, text=True
+    )
+    require(shown.returncode == 0, "this folder lacks the git history")
+    project.read(shown.stdout)
+    project.up(*SERVERS)
+    project.write()
+    project.stop(*SENTINELS, *SERVERS)
+    project.read(FILE)
+    project.up(*SENTINELS)
+    project.expect_data()
+    assert project.call("redis-1", "PING", host="127.0.0.1")
+
+
+def test_no_other_container_can_take_a_fixed_address() -> None:
+    file = yaml.safe_load(FILE)
+    [pool] = file["networks"]["default"]["ipam"]["config"]
+    assert pool["subnet"] == "172.28.0.0/24", "the users' volumes contain its addresses"
+    for name in SERVERS + SENTINELS:
+        address = ip_address(file["services"][name]["networks"]["default"]["ipv4_address"])
+        assert address not in ip_network(pool["ip_range"])
+    assert "networks" not in file["services"]["client"]
