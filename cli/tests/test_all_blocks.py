@@ -5,7 +5,7 @@ import re
 import pytest
 import test_failover_blocks as failover
 import test_install_blocks as install
-from pasting import Terminal, blocks
+from pasting import Terminal, blocks, find_block
 from servers import ROOT
 from site_under_test import Site
 from test_helm_values import CHANGE_PASSWORD
@@ -20,6 +20,7 @@ TESTED = {
     *(failover.HAND_OVER, failover.PROMOTE, failover.END_DOUBT, failover.SENTINEL_PASSWORD),
     *(RETIRE, WAIT, CLUSTER_FAILOVER, SLOW_SENTINEL, STOP, SENTINEL_FAILOVER, EDIT, START),
     RESTORE,
+    find_block("docs/OPERATIONS.md", "in_volume"),  # tests/image/volumes runs it.
     CHANGE_PASSWORD,
 }
 # Words of the blocks that are no sequence of steps.

@@ -10,7 +10,7 @@ from sales import LEASE_MS, SAFEST, restart
 from site_under_test import Site
 from test_install_blocks import ENABLE_AOF
 
-RESTORE = find_block("docs/OPERATIONS.md", "/backup/")
+RESTORE = find_block("docs/OPERATIONS.md", "/var/lib/redis")
 
 
 @pytest.fixture(autouse=True)
