@@ -1,7 +1,7 @@
 //! The signals that the program handles, and the status with which it ends.
 
 use crate::clock::now;
-use crate::signals::{die_by, ignored};
+use crate::signals::{die_by, ignored, take_over};
 use nix::sys::signal::SigSet;
 use nix::sys::signal::Signal::{
     self, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
@@ -53,6 +53,7 @@ impl Signals {
             signals.ignored.remove(SIGHUP);
         }
         signals.add(if reload_on_hup { Action::Forward } else { Action::End }, &[SIGHUP])?;
+        take_over();
         Ok(signals)
     }
 

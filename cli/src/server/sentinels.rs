@@ -4,6 +4,7 @@
 use super::{Server, beside, login};
 use crate::clock::now;
 use crate::failure::{Failure, NO_SERVER, Result};
+use crate::signals;
 use redis_lock_client::redis::{ConnectionInfo, RedisConnectionInfo, cmd};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::channel;
@@ -28,6 +29,10 @@ pub fn find_master(
     for (position, host) in hosts.iter().cloned().enumerate() {
         let (sender, name, own_login) = (sender.clone(), name.to_owned(), own_login.clone());
         std::thread::spawn(move || {
+            // This thread can outlive the search. It must not take a signal from the command.
+            if signals::is_first_process() {
+                let _ = signals::defer();
+            }
             // Nobody reads a late reply.
             let _ = sender.send((position, ask(&host, &name, own_login)));
         });
