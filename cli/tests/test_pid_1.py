@@ -93,6 +93,14 @@ def test_a_signal_ends_watch(site: Site, number: signal.Signals) -> None:
     expect_end(start_watch(site), number)
 
 
+@pytest.mark.parametrize("number", ENDINGS)
+def test_a_process_that_is_not_pid_1_dies_by_the_signal(site: Site, number: signal.Signals) -> None:
+    program = site.start("redis-lock", "watch", "--enable")
+    eventually("it listens", lambda: site.server.call("PUBSUB", "NUMPAT"))
+    program.process.send_signal(number)
+    assert program.wait() == -number
+
+
 def test_an_ignored_signal_stays_ignored(site: Site) -> None:
     program = start_watch(site, before="trap '' HUP;")
     send(program, signal.SIGHUP)
