@@ -43,7 +43,7 @@ fn endings() -> SigSet {
     [SIGINT, SIGTERM, SIGHUP, SIGQUIT].into_iter().filter(|it| !ignored.contains(*it)).collect()
 }
 
-pub fn is_first_process() -> bool {
+fn is_first_process() -> bool {
     process::id() == 1
 }
 

@@ -158,12 +158,20 @@ def test_move_out_undoes_its_changes(site: Site) -> None:
     assert is_writable(site.server)
 
 
-def test_move_out_undoes_its_changes_while_a_sentinel_is_silent(site: Site, silent: socket.socket) -> None:
+@pytest.mark.parametrize("is_pid_1", [True, False])
+def test_move_out_undoes_its_changes_while_a_sentinel_is_silent(
+    site: Site, silent: socket.socket, is_pid_1: bool
+) -> None:
     """The thread that asks this sentinel outlives the search for the master."""
     old = site.use("maxmemory 1gb", "maxmemory-policy volatile-lru")
     site.use_sentinel(replicas=0)
     site.url = site.url.replace("/main", f",127.0.0.1:{silent.getsockname()[1]}/main")
-    program = start(site, f"--connect-timeout 1m move-out {url(site.add(module=False))}")
+    arguments = f"--connect-timeout 1m move-out {url(site.add(module=False))}"
+    program = start(site, arguments) if is_pid_1 else site.start("redis-lock", *arguments.split())
     eventually("evictions are off", lambda: old.client.info()["maxmemory_policy"] == "noeviction")
-    expect_end(program, signal.SIGTERM)
+    if is_pid_1:
+        expect_end(program, signal.SIGTERM)
+    else:
+        program.process.terminate()
+        assert program.wait() == -signal.SIGTERM
     assert old.client.info()["maxmemory_policy"] == "volatile-lru"

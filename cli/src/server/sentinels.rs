@@ -30,9 +30,7 @@ pub fn find_master(
         let (sender, name, own_login) = (sender.clone(), name.to_owned(), own_login.clone());
         std::thread::spawn(move || {
             // This thread can outlive the search. It must not take a signal from the command.
-            if signals::is_first_process() {
-                let _ = signals::defer();
-            }
+            let _ = signals::defer();
             // Nobody reads a late reply.
             let _ = sender.send((position, ask(&host, &name, own_login)));
         });
