@@ -7,6 +7,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
@@ -28,8 +29,14 @@ WAITING = "This volume is new. Waiting"
 FAILOVER_LIMIT_S = 120
 
 
+def has_stopped(process: subprocess.Popen[bytes]) -> bool:
+    """Repeats the signal, because a replica ignores it while it writes its first AOF."""
+    process.terminate()
+    return process.poll() is not None
+
+
 class Project:
-    """All services share the address 127.0.0.1. So only the first server and the first sentinel listen on it."""
+    """Each service has an address of its own. Only the first server and the first sentinel also get 127.0.0.1."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -37,35 +44,38 @@ class Project:
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         settings = re.sub("(?m)^(loadmodule|bind|protected-mode) .*", "", (ROOT / "redis.conf").read_text())
         (folder / "redis.conf").write_text(f"{settings}loadmodule {MODULE}\nport {self.ports[6379]}\n")
-        program = shutil.which(os.environ.get("REDIS_SERVER", "redis-server"))
-        assert program
+        server = os.environ.get("REDIS_SERVER", "redis-server")
         # The file leaves the ports of servers and sentinels at their defaults.
-        wrapper = f'case $* in *--sentinel*) set -- "$@" --port {self.ports[26379]} ;; esac'
-        (folder / "redis-server").write_text(f'#!/bin/sh\n{wrapper}\nexec "{os.path.abspath(program)}" "$@"\n')
-        (folder / "redis-server").chmod(0o755)
+        add_port = f'case $* in *--sentinel*) set -- "$@" --port {self.ports[26379]} ;; esac'
+        self.wrap("redis-server", server, add_port)
+        self.wrap("redis-cli", "redis-cli", 'echo "$*" >>"$PWD.questions"')
         self.read(FILE)
+
+    def wrap(self, name: str, program: str, first_line: str) -> None:
+        path = shutil.which(program)
+        assert path
+        (self.folder / name).write_text(f'#!/bin/sh\n{first_line}\nexec "{os.path.abspath(path)}" "$@"\n')
+        (self.folder / name).chmod(0o755)
 
     def read(self, text: str) -> None:
         text = text.replace("$$", "$").replace("/usr/local/etc/redis", str(self.folder))
         text = re.sub(r"\b(2?6379|6380)\b", lambda it: str(self.ports[int(it[0])]), text)
         text = re.sub(r"(?<=[/,])172\.28\.0\.\d+(?=[,/])", rf"\g<0>:{self.ports[26379]}", text)
         self.services = yaml.safe_load(text.replace("172.28.0.", "127.0.28."))["services"]
+        assert all(self.address(it).startswith("127.") for it in SERVERS + SENTINELS), "the file has other addresses"
 
     def environment(self, name: str) -> dict[str, str]:
         path = f"{self.folder}:{Path(PROGRAM).parent}:{os.environ['PATH']}"
         return {**os.environ, "PATH": path, **self.services[name]["environment"]}
 
     def address(self, name: str) -> str:
-        address = self.environment(name)["ADDRESS"]
-        assert address.startswith("127."), "the file has other addresses"
-        return address
+        return self.environment(name)["ADDRESS"]
 
     def up(self, *names: str) -> None:
         for name in names:
             if name in self.running:
                 continue
             self.up(*self.services[name].get("depends_on", []))
-            assert self.address(name)
             command = self.services[name]["command"]
             if not name.endswith("-1"):
                 command = [word.replace(" 127.0.0.1", "") for word in command]
@@ -77,9 +87,7 @@ class Project:
 
     def stop(self, *names: str) -> None:
         for name in names:
-            process = self.running[name]
-            # A replica ignores the signal while it writes its first AOF.
-            eventually(f"{name} stops", lambda it=process: it.terminate() or it.poll() is not None)  # type: ignore[misc]
+            eventually(f"{name} stops", partial(has_stopped, self.running[name]))
             del self.running[name]
 
     def remove_volumes(self, *names: str) -> None:
@@ -90,9 +98,9 @@ class Project:
     def log(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text()
 
-    def call(self, name: str, *words: object, host: str = "") -> Any:
+    def call(self, name: str, *words: object, host: str = "", port: int = 6379) -> Any:
         """Returns None if the service does not answer, or refuses the command."""
-        port = self.ports[26379 if name in SENTINELS else 6379]
+        port = self.ports[26379 if name in SENTINELS else port]
         client = redis.Redis(
             host or self.address(name), port, decode_responses=True, protocol=3, retry=Retry(NoBackoff(), 0)
         )
@@ -132,17 +140,16 @@ class Project:
         assert self.call(master, "LOCK.EXTEND", "held", "alice", 600_000) == 1
 
     def expect_waiting(self, name: str) -> None:
-        """Lets the service ask a sentinel several times. It must not have started by then."""
+        """Lets the service ask the others in several rounds. It must not have started by then."""
+        eventually("the sentinels run", lambda: all(self.call(it, "PING") for it in SENTINELS))
 
-        def count_connections() -> int:
-            info = eventually("a sentinel answers", lambda: self.call("sentinel-3", "INFO", "stats"))
-            looks.append(1)
-            return int(info["total_connections_received"]) - len(looks)
+        def count_questions() -> int:
+            return len(questions.read_text().splitlines()) if questions.exists() else 0
 
-        looks: list[int] = []
-        first = count_connections()
-        eventually("it asks", lambda: count_connections() > first + 10 or (self.folder / name / "redis.conf").exists())
-        assert not (self.folder / name / "redis.conf").exists()
+        questions, settings = self.folder / f"{name}.questions", self.folder / name / "redis.conf"
+        goal = count_questions() + 30
+        eventually("it asks", lambda: count_questions() > goal or settings.exists())
+        assert not settings.exists()
         assert self.log(name).count(WAITING) == 1
 
 
@@ -228,8 +235,9 @@ def test_three_new_servers_begin_again(project: Project) -> None:
 
 def test_a_server_that_waits_ends_on_sigterm(project: Project) -> None:
     project.up("redis-1")
-    eventually("it waits", lambda: project.call("redis-1", "PING") is None and WAITING in project.log("redis-1"))
+    eventually("it shows that it is new", lambda: project.call("redis-1", "PING", port=6380))
     project.stop("redis-1")
+    eventually("its processes have ended", lambda: not project.call("redis-1", "PING", port=6380))
     assert not list((project.folder / "redis-1").iterdir())
 
 
