@@ -8,6 +8,7 @@ import test_install_blocks as install
 from pasting import Terminal, blocks, find_block
 from servers import ROOT
 from site_under_test import Site
+from test_helm_disks import DELETE_CLAIM, FILL_VOLUME, STOP_POD_0
 from test_helm_values import CHANGE_PASSWORD
 from test_remove import CLUSTER_FAILOVER, EDIT, RETIRE, SENTINEL_FAILOVER, SLOW_SENTINEL, START, STOP, WAIT
 from test_restore import RESTORE
@@ -22,6 +23,7 @@ TESTED = {
     RESTORE,
     find_block("docs/OPERATIONS.md", "in_volume"),  # tests/image/volumes runs it.
     CHANGE_PASSWORD,
+    *(DELETE_CLAIM, STOP_POD_0, FILL_VOLUME),
 }
 # Words of the blocks that are no sequence of steps.
 EXEMPT = [
