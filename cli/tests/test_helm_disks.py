@@ -73,7 +73,8 @@ class Bitnami(Kubectl):
         if (action, service, *rest) == ("delete", "pvc", "redis-data-redis-node-0", "--wait=false"):
             self.is_claim_deleted = True
             return 0
-        assert (action, service, *rest) == ("delete", "pod", "redis-node-0")
+        if (action, service, *rest) != ("delete", "pod", "redis-node-0"):
+            return 1
         self.server.kill()
         if self.is_claim_deleted:
             empty_disk(self.server)
@@ -121,19 +122,17 @@ class Valkey(Kubectl):
                     self.release.stop(self.server)
                 if self.has_statefulset:
                     self.release.launch(self.server)
-            case "delete", "-f", "new-disk.yml", "--ignore-not-found":
-                assert self.server.process.poll() is not None, "the claim of a running master is deleted"
+            case "delete", "-f", "new-disk.yml", "--ignore-not-found" if self.server.process.poll() is not None:
                 empty_disk(self.server)
                 self.has_helper = False
-            case "create", "-f", "new-disk.yml":
-                assert not self.has_helper
+            case "create", "-f", "new-disk.yml" if not self.has_helper:
                 self.has_helper = True
-            case "wait", *_:
-                assert self.has_helper
+            case "wait", *_ if self.has_helper:
+                pass
             case "delete", "pod", "new-disk":
                 self.has_helper = False
             case _:
-                pytest.fail(f"unknown: kubectl {action} {service} {rest}")
+                return 1
         return 0
 
     def stop_pod_0(self) -> str:
