@@ -259,3 +259,18 @@ def test_pod_0_can_start_with_a_copy_of_a_replicas_volume(site: Site) -> None:
         shutil.copytree(second.folder, first.folder)
         (first.folder / "redislock.complete").unlink()
     shell.expect_sales(1)
+
+
+def test_after_a_crash_of_all_pods_bitnamis_pod_0_erases_the_commits_that_it_lacks(site: Site) -> None:
+    release = Bitnami(site).release
+    first, *others = release.pods
+    site.shell("redis-lock failover")
+    with cut_off(first):
+        sell(await_successor(others))
+        for pod in others:
+            pod.kill()
+    first.kill()
+    # No sentinel answers, so the first pod is the master.
+    for pod in release.pods:
+        release.launch(pod)
+    eventually("the second commit is gone", lambda: [sales(pod) for pod in release.pods] == [(1, 1)] * 3)
