@@ -124,7 +124,9 @@ def test_the_loss_of_a_disk_with_the_master_and_a_sentinel_loses_nothing(site: S
 
 
 def knows_two_others(sentinel: Server) -> bool:
-    return [it["flags"] for it in sentinel.call("SENTINEL", "SENTINELS", "mymaster")].count("sentinel") == 2
+    """A sentinel can keep the flag `master_down` of another one after the failover."""
+    others = sentinel.call("SENTINEL", "SENTINELS", "mymaster")
+    return [it["flags"].removesuffix(",master_down") for it in others] == ["sentinel"] * 2
 
 
 def test_the_loss_of_a_masters_disk_loses_nothing_in_a_cluster(tmp_path: Path) -> None:

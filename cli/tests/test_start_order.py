@@ -164,5 +164,8 @@ def test_the_restarted_replicas_of_a_cluster_wait_for_their_master(tmp_path: Pat
         eventually("both refuse to take over", lambda: all(refusal in log.read_text() for log in logs))
         assert not any(map(is_master, shards.replicas))
         assert shards.server.start()
-        eventually("Alice holds on", lambda: succeeds(shards.server, "LOCK.EXTEND", "k", "alice", LEASE_MS))
-        assert shards.server.call("GET", "{k}sold") == "1"
+        # A replica may still take over, once it has copied the master's data.
+        group = [shards.server, *shards.replicas]
+        commit = ("LOCK.COMMIT", "k", shards.token, 2, "GET", "{k}sold")
+        eventually("Alice holds on", lambda: any(succeeds(it, *commit) for it in group))
+        eventually("all have her lock and her commit", lambda: [it.call("DBSIZE") for it in group] == [2] * 3)
