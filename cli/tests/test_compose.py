@@ -24,6 +24,7 @@ from tiers import require
 FILE = (ROOT / "packaging/compose.yml").read_text()
 SERVERS = ["redis-1", "redis-2", "redis-3"]
 SENTINELS = ["sentinel-1", "sentinel-2", "sentinel-3"]
+ALL = [*SENTINELS, *SERVERS]
 WAITING = "This volume is new. Waiting"
 # Sentinels that split their votes try again after 20 s.
 FAILOVER_LIMIT_S = 120
@@ -62,7 +63,7 @@ class Project:
         text = re.sub(r"\b(2?6379|6380)\b", lambda it: str(self.ports[int(it[0])]), text)
         text = re.sub(r"(?<=[/,])172\.28\.0\.\d+(?=[,/])", rf"\g<0>:{self.ports[26379]}", text)
         self.services = yaml.safe_load(text.replace("172.28.0.", "127.0.28."))["services"]
-        assert all(self.address(it).startswith("127.") for it in SERVERS + SENTINELS), "the file has other addresses"
+        assert all(self.address(it).startswith("127.") for it in ALL), "the file has other addresses"
 
     def environment(self, name: str) -> dict[str, str]:
         path = f"{self.folder}:{Path(PROGRAM).parent}:{os.environ['PATH']}"
@@ -75,7 +76,6 @@ class Project:
         for name in names:
             if name in self.running:
                 continue
-            self.up(*self.services[name].get("depends_on", []))
             command = self.services[name]["command"]
             if not name.endswith("-1"):
                 command = [word.replace(" 127.0.0.1", "") for word in command]
@@ -127,7 +127,7 @@ class Project:
 
     def write(self) -> str:
         """Starts all services, and commits a value that reaches both replicas. Returns the master's name."""
-        self.up(*SENTINELS)
+        self.up(*ALL)
         master = self.await_group()
         token = eventually("a grant", lambda: self.call(master, "LOCK.ACQUIRE", "held", "alice", 600_000))
         assert self.call(master, "LOCK.COMMIT", "held", token, "REPLICAS", 2, 3, "SET", "data", "kept") == ["OK"]
@@ -139,16 +139,17 @@ class Project:
         eventually("a grant", lambda: self.call(master, "LOCK.ACQUIRE", "other", "bob", 1000))
         assert self.call(master, "LOCK.EXTEND", "held", "alice", 600_000) == 1
 
+    def count_questions(self, name: str) -> int:
+        """Returns how often the service has run redis-cli."""
+        questions = self.folder / f"{name}.questions"
+        return len(questions.read_text().splitlines()) if questions.exists() else 0
+
     def expect_waiting(self, name: str) -> None:
         """Lets the service ask the others in several rounds. It must not have started by then."""
         eventually("the sentinels run", lambda: all(self.call(it, "PING") for it in SENTINELS))
-
-        def count_questions() -> int:
-            return len(questions.read_text().splitlines()) if questions.exists() else 0
-
-        questions, settings = self.folder / f"{name}.questions", self.folder / name / "redis.conf"
-        goal = count_questions() + 30
-        eventually("it asks", lambda: count_questions() > goal or settings.exists())
+        settings = self.folder / name / "redis.conf"
+        goal = self.count_questions(name) + 30
+        eventually("it asks", lambda: self.count_questions(name) > goal or settings.exists())
         assert not settings.exists()
         assert self.log(name).count(WAITING) == 1
 
@@ -171,8 +172,8 @@ def test_the_commands_of_the_files_comment_work(project: Project) -> None:
     subprocess.run(job.split(), env=project.environment("client"), check=True, timeout=PATIENCE_S)
     for command in re.findall("exec redis-1 redis-cli (CONFIG .*)", FILE):
         assert all(project.call(name, *command.split()) for name in SERVERS)
-    project.stop(*SENTINELS, *SERVERS)
-    project.up(*SENTINELS)
+    project.stop(*ALL)
+    project.up(*ALL)
     project.expect_data()
     assert project.call("redis-1", "CONFIG GET", "redislock.max-ttl-ms") == {"redislock.max-ttl-ms": "600000"}
     doctor = [*project.services["client"]["command"], "--wait", "1m"]
@@ -193,9 +194,9 @@ def test_each_master_gets_a_new_volume_and_the_data_stays(project: Project) -> N
 
 def test_the_master_gets_a_new_volume_while_all_are_stopped(project: Project) -> None:
     project.write()
-    project.stop(*SENTINELS, *SERVERS)
+    project.stop(*ALL)
     project.remove_volumes("redis-1")
-    project.up(*SENTINELS)
+    project.up(*ALL)
     project.expect_data()
 
 
@@ -214,14 +215,14 @@ def test_two_new_servers_wait_for_the_one_with_the_data(project: Project) -> Non
 def test_new_sentinels_do_not_make_an_empty_server_the_master(project: Project) -> None:
     project.write()
     project.remove_volumes(*SENTINELS, "redis-1")
-    project.up(*SENTINELS)
+    project.up(*ALL)
     project.expect_waiting("redis-1")
     # The file's advice.
     assert project.call("redis-2", "REPLICAOF", "NO", "ONE")
     assert project.call("redis-3", "REPLICAOF", project.address("redis-2"), project.ports[6379])
     project.read(FILE.replace("MASTER: 172.28.0.11", "MASTER: 172.28.0.12"))
     project.remove_volumes(*SENTINELS)
-    project.up(*SENTINELS)
+    project.up(*ALL)
     project.expect_data()
 
 
@@ -231,6 +232,32 @@ def test_three_new_servers_begin_again(project: Project) -> None:
     project.up(*SERVERS)
     master = project.await_group()
     assert eventually("a grant", lambda: project.call(master, "LOCK.ACQUIRE", "other", "bob", 1000))
+
+
+def test_the_servers_start_without_the_sentinels(project: Project) -> None:
+    project.up(*SERVERS)
+    assert eventually("a grant", lambda: project.call("redis-1", "LOCK.ACQUIRE", "k", "alice", 1000))
+
+
+def test_the_sentinels_wait_for_a_master_that_starts_late(project: Project) -> None:
+    project.write()
+    project.stop(*ALL)
+    asked = project.count_questions("sentinel-1")
+    project.up(*SENTINELS, "redis-2", "redis-3")
+    eventually("a sentinel looks for the master", lambda: project.count_questions("sentinel-1") > asked + 10)
+    assert not any(project.call(name, "PING") for name in SENTINELS)
+    project.up("redis-1")
+    assert project.await_group() == "redis-1"
+    project.expect_data()
+
+
+@pytest.mark.parametrize("stopped", [ALL, [*SENTINELS, "redis-1"]], ids=["all", "not the replicas"])
+def test_the_sentinels_replace_a_master_that_stays_away(project: Project, stopped: list[str]) -> None:
+    project.write()
+    project.stop(*stopped)
+    replicas = SERVERS[1:]
+    project.up(*SENTINELS, *replicas)
+    eventually("a promotion", lambda: any(project.call(it, "SET", "k", 1) for it in replicas), FAILOVER_LIMIT_S)
 
 
 def test_a_server_that_waits_ends_on_sigterm(project: Project) -> None:
@@ -247,11 +274,10 @@ def test_the_volumes_of_the_last_release_start(project: Project) -> None:
     )
     require(shown.returncode == 0, "this folder lacks the git history")
     project.read(shown.stdout)
-    project.up(*SERVERS)
     project.write()
-    project.stop(*SENTINELS, *SERVERS)
+    project.stop(*ALL)
     project.read(FILE)
-    project.up(*SENTINELS)
+    project.up(*ALL)
     project.expect_data()
     assert project.call("redis-1", "PING", host="127.0.0.1")
 
@@ -260,7 +286,11 @@ def test_no_other_container_can_take_a_fixed_address() -> None:
     file = yaml.safe_load(FILE)
     [pool] = file["networks"]["default"]["ipam"]["config"]
     assert pool["subnet"] == "172.28.0.0/24", "the users' volumes contain its addresses"
-    for name in SERVERS + SENTINELS:
+    for name in ALL:
         address = ip_address(file["services"][name]["networks"]["default"]["ipv4_address"])
         assert address not in ip_network(pool["ip_range"])
     assert "networks" not in file["services"]["client"]
+
+
+def test_down_of_one_service_deletes_no_volume_of_another() -> None:
+    assert not any("depends_on" in service for service in yaml.safe_load(FILE)["services"].values())
