@@ -144,12 +144,12 @@ class Project:
         questions = self.folder / f"{name}.questions"
         return len(questions.read_text().splitlines()) if questions.exists() else 0
 
-    def expect_waiting(self, name: str) -> None:
+    def expect_waiting(self, name: str, questions: int = 30) -> None:
         """Lets the service ask the others in several rounds. It must not have started by then."""
-        eventually("the sentinels run", lambda: all(self.call(it, "PING") for it in SENTINELS))
+        eventually("the sentinels run", lambda: all(self.call(it, "PING") for it in SENTINELS if it in self.running))
         settings = self.folder / name / "redis.conf"
-        goal = self.count_questions(name) + 30
-        eventually("it asks", lambda: self.count_questions(name) > goal or settings.exists())
+        goal = self.count_questions(name) + questions
+        eventually("it asks", lambda: self.count_questions(name) > goal or settings.exists(), FAILOVER_LIMIT_S)
         assert not settings.exists()
         assert self.log(name).count(WAITING) == 1
 
@@ -244,20 +244,47 @@ def test_the_sentinels_wait_for_a_master_that_starts_late(project: Project) -> N
     project.stop(*ALL)
     asked = project.count_questions("sentinel-1")
     project.up(*SENTINELS, "redis-2", "redis-3")
-    eventually("a sentinel looks for the master", lambda: project.count_questions("sentinel-1") > asked + 10)
+    eventually("a sentinel looks for the master", lambda: project.count_questions("sentinel-1") > asked + 30)
     assert not any(project.call(name, "PING") for name in SENTINELS)
     project.up("redis-1")
     assert project.await_group() == "redis-1"
     project.expect_data()
 
 
-@pytest.mark.parametrize("stopped", [ALL, [*SENTINELS, "redis-1"]], ids=["all", "not the replicas"])
-def test_the_sentinels_replace_a_master_that_stays_away(project: Project, stopped: list[str]) -> None:
+def test_the_sentinels_replace_a_master_that_stays_away(project: Project) -> None:
     project.write()
-    project.stop(*stopped)
+    project.stop(*ALL)
     replicas = SERVERS[1:]
     project.up(*SENTINELS, *replicas)
     eventually("a promotion", lambda: any(project.call(it, "SET", "k", 1) for it in replicas), FAILOVER_LIMIT_S)
+
+
+def test_the_sentinels_do_not_wait_if_the_replicas_have_kept_running(project: Project) -> None:
+    """They promote no replica that has missed its master for 30 s before their start."""
+    project.write()
+    project.stop(*SENTINELS, "redis-1")
+    asked = project.count_questions("sentinel-1")
+    project.up(*SENTINELS)
+    eventually("a sentinel starts", lambda: project.call("sentinel-1", "PING"))
+    assert project.count_questions("sentinel-1") < asked + 30
+
+
+def test_without_sentinels_a_new_server_does_not_follow_an_outdated_master(project: Project) -> None:
+    project.write()
+    project.stop("redis-1")
+    replicas = SERVERS[1:]
+    [master] = eventually(
+        "a promotion",
+        lambda: [it for it in replicas if project.call(it, "SET", "data", "later")],
+        FAILOVER_LIMIT_S,
+    )
+    eventually("both have the write", lambda: all(project.call(it, "GET", "data") == "later" for it in replicas))
+    project.stop(*SENTINELS, *replicas)
+    project.remove_volumes(master)
+    project.up(*SERVERS)
+    # Each round takes at least 0.2 s, so these questions outlast the script's ten seconds.
+    project.expect_waiting(master, questions=400)
+    assert "later" in [project.call(it, "GET", "data") for it in replicas]
 
 
 def test_a_server_that_waits_ends_on_sigterm(project: Project) -> None:
