@@ -241,7 +241,8 @@ def test_a_snapshot_that_the_replica_cannot_write_stops_the_steps(site: Site) ->
 
 def test_a_copy_that_is_cut_short_stops_the_steps(site: Site) -> None:
     shell = Valkey(site)
-    shell.setup.append('cp() { head -c -9 "$1" >"$2"; }')
+    # Two copies lose the checksum. A cut inside the module's data can make the checker of Redis 7.0 hang.
+    shell.setup.append('cp() { head -c -4 "$1" >"$2"; }')
     shell.paste(shell.stop_pod_0()).expect_stop_at("check-rdb")
 
 
