@@ -1,5 +1,7 @@
 """Runs the recipe that hands work over to a job, with real workers of Celery."""
 
+import base64
+import json
 import os
 import runpy
 import signal
@@ -19,39 +21,48 @@ from test_programs import RECIPES, program, service, snippet
 
 import redislock
 
-# A report begins, and then waits while the key `pause` exists. A killed worker's lock and job return soon.
+# A report begins, and then waits while the key `pause` exists. With a short ttl, a killed worker's lock and job
+# return soon.
 ADDITIONS = """
 import os, time
 from celery import signals
 
-app.conf.broker_transport_options = {"visibility_timeout": 1}
+app.conf.broker_transport_options = {"visibility_timeout": 1 if TTL < 30 else 3600}
+app.Task.retry_backoff_max = 1
 locks = redislock.Locks(redis.from_url("redis://PROXY"), ttl=TTL)
 
 def make_report(account):
     client.rpush("begun", os.getpid())
+    if client.getdel("raises"):
+        raise OSError("the database is down")
     for _ in range(6000):
         if not client.exists("pause"):
             break
         time.sleep(0.01)
     return f"the report of {account}"
 
+@signals.task_failure.connect
 @signals.task_success.connect
 def count_job(**_):
     client.incr("ended")
 """
+LOCK = "report:{7}"
 TICKET = "report:{7}:ticket"
 
 
 class Shop:
-    """The recipe, with its requests in this process. Its locks go through a proxy, and its queue does not."""
+    """The recipe, with its requests in this process. Its locks go through a proxy. Its broker is another server."""
 
     def __init__(self, setup: Single, folder: Path, ttl: float) -> None:
         self.server = setup.server
+        self.broker = setup.start()
         self.folder = folder
         self.proxy = setup.proxy()
         self.proxy.rewrite = self.refusals = Refusals(b"LOCK.COMMIT")
         additions = ADDITIONS.replace("PROXY", f"{HOST}:{self.proxy.port}").replace("TTL", str(ttl))
-        parts = program(RECIPES, "## A Celery task", self.server), additions, snippet(RECIPES, "## Hand work over")
+        head = program(RECIPES, "## A Celery task", self.server)
+        head = head.replace(f'broker="redis://{HOST}:{self.server.port}', f'broker="redis://{HOST}:{self.broker.port}')
+        parts = head, additions, snippet(RECIPES, "## Hand work over")
         (folder / "tasks.py").write_text("".join(parts))
         self.names: dict[str, Any] = runpy.run_path(str(folder / "tasks.py"), run_name="tasks")
 
@@ -67,11 +78,19 @@ class Shop:
     def await_starts(self, reports: int) -> None:
         eventually(f"{reports} reports begin", lambda: self.server.call("LLEN", "begun") >= reports)
 
+    def await_free_lock(self) -> None:
+        """On a busy machine, a release can end after its block."""
+        eventually("the lock is free", lambda: not self.server.call("EXISTS", LOCK))
+
     def count_reports(self) -> int:
         return int(self.server.call("LLEN", "report:{7}:texts"))
 
     def count_queued_jobs(self) -> int:
-        return int(self.server.call("LLEN", "celery"))
+        return len(self.queued_tickets())
+
+    def queued_tickets(self) -> list[str]:
+        bodies = (json.loads(job)["body"] for job in self.broker.call("LRANGE", "celery", 0, -1))
+        return [json.loads(base64.b64decode(body))[0][1] for body in bodies]
 
 
 @pytest.fixture
@@ -85,19 +104,22 @@ def test_parallel_requests_a_duplicate_job_and_an_expired_ticket(shop: Shop, ser
     assert shop.request()
     server.call("PEXPIRE", TICKET, 1)
     eventually("the first ticket expires", lambda: not server.call("EXISTS", TICKET))
+    shop.await_free_lock()
     with ThreadPoolExecutor(20) as threads:
         assert sum(threads.map(lambda _: shop.request(), range(20))) == 1
+    shop.await_free_lock()
     assert not shop.request(), "the ticket reserves the work while the job is queued"
-    server.call("LPUSH", "celery", server.call("LINDEX", "celery", 0))  # The broker delivers this job twice.
-    assert shop.count_queued_jobs() == 3
+    shop.broker.call("LPUSH", "celery", shop.broker.call("LINDEX", "celery", 0))  # The broker delivers this job twice.
+    jobs = shop.count_queued_jobs()
+    assert jobs >= 4
 
     server.call("SET", "pause", 1)
     with shop.worker():
         shop.await_starts(1)
-        eventually("another job waits for the lock", lambda: server.waiters("report:{7}"))
+        eventually("another job waits for the lock", lambda: server.waiters(LOCK))
         assert not shop.request(), "the lock reserves the work while the job runs"
         server.call("DEL", "pause")
-        shop.await_ends(3)
+        shop.await_ends(jobs)
         assert (server.call("LLEN", "begun"), shop.count_reports()) == (1, 1)
         eventually("the next request is accepted", shop.request)
         eventually("it gets its own report", lambda: shop.count_reports() == 2)
@@ -121,8 +143,8 @@ def test_killed_workers_and_an_unconfirmed_result(shop: Shop, server: Server) ->
         os.kill(int(server.call("LINDEX", "begun", 0)), signal.SIGKILL)  # a child of our worker
         shop.await_starts(2)
     # The whole worker has got SIGKILL. The next one finds the job after the visibility_timeout.
-    eventually("the lease of the dead worker ends", lambda: not server.call("EXISTS", "report:{7}"))
-    assert not shop.request(), "the ticket still reserves the work"
+    shop.await_free_lock()
+    assert server.call("EXISTS", TICKET), "the ticket still reserves the work"
     server.call("DEL", "pause")
     shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)  # This commit does not run,
     shop.proxy.lose_replies(rb"RPUSH", 1)  # and the next one runs without a reply.
@@ -133,30 +155,62 @@ def test_killed_workers_and_an_unconfirmed_result(shop: Shop, server: Server) ->
     assert not server.call("EXISTS", TICKET)
 
 
+def expect_one_report_for_the_next_request(shop: Shop, ended_jobs: int) -> None:
+    """Needs a running worker."""
+    assert shop.count_reports() == 0
+    shop.request()
+    shop.await_ends(ended_jobs + 1)
+    assert (shop.count_reports(), shop.count_queued_jobs()) == (1, 0)
+    assert not shop.server.call("EXISTS", TICKET)
+
+
+def test_the_next_request_replaces_a_job_that_has_raised(shop: Shop, server: Server) -> None:
+    server.call("SET", "raises", 1)
+    assert shop.request()
+    with shop.worker():
+        shop.await_ends(1)
+        shop.await_free_lock()
+        assert server.call("EXISTS", TICKET)
+        expect_one_report_for_the_next_request(shop, ended_jobs=1)
+    assert server.call("LLEN", "begun") == 2
+
+
+def test_the_next_request_replaces_a_job_that_has_not_reached_the_broker(shop: Shop, server: Server) -> None:
+    shop.broker.kill()
+    with pytest.raises(shop.names["write_report"].OperationalError):
+        shop.request()
+    assert server.call("EXISTS", TICKET)
+    assert shop.broker.start()
+    shop.await_free_lock()
+    with shop.worker():
+        expect_one_report_for_the_next_request(shop, ended_jobs=0)
+
+
 @pytest.mark.parametrize("has_run", [True, False])
-def test_an_unconfirmed_reservation_is_settled(shop: Shop, server: Server, has_run: bool) -> None:
+def test_the_next_request_settles_an_unconfirmed_reservation(shop: Shop, server: Server, has_run: bool) -> None:
     if has_run:
         shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
     else:
         shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)
-    assert shop.request()
-    assert shop.refusals.seen == 2
-    assert shop.count_queued_jobs() == 1
-    assert server.call("EXISTS", TICKET)
-
-
-def test_an_unconfirmed_reservation_does_not_replace_another(shop: Shop, server: Server) -> None:
-    assert shop.request()
-    first_ticket = server.call("GET", TICKET)
-    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
-    assert not shop.request()
-    assert server.call("GET", TICKET) == first_ticket
-
-
-def test_a_reservation_that_stays_unconfirmed_still_gets_its_job(shop: Shop) -> None:
-    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 2)
     with pytest.raises(redislock.Unconfirmed):
         shop.request()
-    with shop.worker():
-        shop.await_ends(1)
-    assert shop.count_reports() == 1
+    shop.await_free_lock()
+    assert shop.request() is not has_run
+    assert shop.queued_tickets() == [server.call("GET", TICKET)]
+
+
+def test_a_further_request_neither_replaces_nor_extends_the_ticket(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    shop.await_free_lock()
+    first_ticket = server.call("GET", TICKET)
+    server.call("EXPIRE", TICKET, 600)
+    assert not shop.request()
+    assert shop.queued_tickets() == [first_ticket] * 2
+    assert server.call("GET", TICKET) == first_ticket
+    assert server.call("TTL", TICKET) <= 600
+
+
+def test_a_request_that_finds_the_lock_taken_queues_nothing(shop: Shop, server: Server) -> None:
+    server.call("LOCK.ACQUIRE", LOCK, "other", 600_000)
+    assert not shop.request()
+    assert (shop.count_queued_jobs(), server.call("EXISTS", TICKET)) == (0, 0)
