@@ -38,7 +38,8 @@ impl Deployment {
     fn client(&self, first: u16) -> Client {
         let ports = [first, self.sentinel.port()];
         let addresses = ports.map(|port| format!("redis://127.0.0.1:{port}/")).to_vec();
-        let client = SentinelClient::build(addresses, MASTER, None, SentinelServerType::Master);
+        let name = MASTER.to_owned(); // Without TLS, the crate `redis` takes no `&str`.
+        let client = SentinelClient::build(addresses, name, None, SentinelServerType::Master);
         Client::sentinel(client.expect("addresses"))
     }
 }
