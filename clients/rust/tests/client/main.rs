@@ -16,6 +16,7 @@ mod manager;
 mod memory;
 mod nested;
 mod nodes;
+mod places;
 mod quorum;
 mod reading;
 mod readme;
@@ -25,6 +26,7 @@ mod slowness;
 #[cfg(feature = "tls")]
 mod tls;
 mod waiting;
+mod warnings;
 
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
 use redis_lock_testkit as support;
