@@ -68,7 +68,7 @@ class ConnectionsTest extends Scene {
     }
 
     /** Waits for a lock, so that the subscription is used too. */
-    private static void useAllConnections(Locks locks) throws Exception {
+    static void useAllConnections(Locks locks) throws Exception {
         Hold first = locks.acquire(List.of("{ü}a", "{ü}b"), LONG);
         var second = locks.acquireAsync("{ü}a");
         assertEquals(
