@@ -8,6 +8,8 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -140,6 +142,57 @@ func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
 	check(t, old.ClientUnpause(ctx).Err())
 	if err := <-result; !errors.Is(err, redislock.ErrUnconfirmed) {
 		t.Errorf("the outcome is %v", err)
+	}
+}
+
+// The tokens come from another process, so the Client has had no success yet. go-redis sends a part of the long key
+// before it reads the token.
+func TestNewFailoverMovesTheWritesThatWaitInALogin(t *testing.T) {
+	t.Parallel()
+	const writes = 4
+	ctx := t.Context()
+	old, next := startServer(t), startServer(t)
+	sentinel := startSentinel(t, old)
+	var logins sync.RWMutex
+	var dialsOfOld, dialsOfNext atomic.Int64
+	options := failoverTo(sentinel)
+	options.DialTimeout, options.ReadTimeout, options.PoolSize = time.Minute, time.Minute, 2*writes
+	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		if address == next.address {
+			dialsOfNext.Add(1)
+		} else if address == old.address && dialsOfOld.Add(1) <= writes {
+			return stalled{conn, &logins}, err
+		}
+		return conn, err
+	}
+	locks := closing(t, redislock.NewFailover(options))
+	logins.Lock()
+	results := make(chan error, writes)
+	for _, key := range []string{"key", strings.Repeat("long", 20_000)} {
+		token, err := old.Do(ctx, "LOCK.ACQUIRE", key, "other", 600_000).Int64()
+		check(t, err)
+		check(t, next.Restore(ctx, key, time.Hour, old.Dump(ctx, key).Val()).Err())
+		go func() { results <- locks.Guard(ctx, key, token, "INCR", "count").Err() }()
+		go func() {
+			_, err := locks.Commit(ctx, key, token, increment)
+			results <- err
+		}()
+	}
+	eventually(t, "the writes wait in a login", func() bool { return dialsOfOld.Load() >= writes })
+	announce(t, sentinel, next)
+	eventually(t, "the package has moved", func() bool {
+		expectKind(t, locks.Guard(ctx, "free", 1, "GET", "count").Err(), redislock.ErrLost) // starts a lookup
+		return dialsOfNext.Load() > 0
+	})
+	logins.Unlock()
+	for range writes {
+		if err := <-results; err != nil {
+			t.Error(err)
+		}
+	}
+	if onOld, onNext := old.Get(ctx, "count").Val(), next.Get(ctx, "count").Val(); onOld != "" || onNext != fmt.Sprint(writes) {
+		t.Errorf("the old master has counted to %q, and the new one to %q", onOld, onNext)
 	}
 }
 
