@@ -104,13 +104,18 @@ func protectsClusterBus(t *testing.T) bool {
 	return err == nil && (major > 8 || major == 8 && minor >= 11)
 }
 
-// startCluster starts a cluster with one node.
-func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
+// startNode starts a node of a cluster, without slots.
+func startNode(t *testing.T) *server {
 	args := []string{"--cluster-enabled", "yes", "--cluster-port", nextPort(), "--cluster-announce-ip", "127.0.0.1"}
 	if protectsClusterBus(t) {
 		args = append(args, "--cluster-bus-port-protected-mode", "no")
 	}
-	node := startServer(t, args...)
+	return startServer(t, args...)
+}
+
+// startCluster starts a cluster with one node.
+func startCluster(t *testing.T) (*server, *redis.ClusterClient) {
+	node := startNode(t)
 	check(t, node.Do(t.Context(), "CLUSTER", "ADDSLOTSRANGE", 0, 16383).Err())
 	eventually(t, "the cluster is ready", func() bool {
 		return strings.Contains(node.ClusterInfo(t.Context()).Val(), "cluster_state:ok")
