@@ -1,5 +1,6 @@
 """What only the example for Ruby promises: it renews the lease, and tells the work of a loss."""
 
+import re
 import time
 
 import pytest
@@ -111,3 +112,22 @@ def test_threads_of_the_work_get_their_own_replies(site: Site, holder: Holder) -
           puts threads.map(&:value)
         end"""
     assert with_locks(holder, proxy.port, code) == ["50"] * 3
+
+
+def test_a_client_object_or_a_pool_gets_the_right_call(site: Site, holder: Holder) -> None:
+    client = "Redis" if holder.client == "redis-rb" else "RedisClient"
+    code = f"""
+        client = {client}.new(port: {site.server.port}, password: "secret")
+        has_pools = Gem::Specification.find_all_by_name("connection_pool").any?
+        require "connection_pool" if has_pools
+        [client, *([ConnectionPool.new {{ client }}] if has_pools)].each do |object|
+          RedisLock::Locks.new(object).hold("k") {{ puts "held" }}
+        rescue ArgumentError => e
+          puts e.message, "|"
+        end"""
+    *messages, _ = " ".join(with_locks(holder, site.server.port, code)).split("|")
+    kinds = [client] if holder.suite == "bookworm" else [client, "ConnectionPool"]
+    assert [re.findall(r"takes no (\w+) object", message) for message in messages] == [[kind] for kind in kinds]
+    assert "secret" not in messages[0]
+    call = re.findall(r"RedisLock::Locks.new\(.*\)", messages[0])[0].replace("6379", str(site.server.port))
+    assert with_locks(holder, 0, f'\nrequire "redis"; {call}.hold("k") {{ puts "held" }}') == ["held"]
