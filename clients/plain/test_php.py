@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 from processes import Process
+from proxy import Refusals
 from scene import HERE, LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, blocks, count_calls, holders, php, program
 from servers import PATIENCE_S, Server, eventually, free_port
 from site_under_test import Site
@@ -211,6 +212,48 @@ def test_a_signal_handler_can_extend_during_a_command_of_predis(site: Site, suit
             echo $hold->guard('GET', 'data');
         }});"""
     assert php(suite, code) == "extended seven extended seven"
+
+
+@each_client
+@pytest.mark.parametrize(
+    ("commands", "error"),
+    [
+        ("[['INCR', 'n']]", "CommitUnconfirmed"),
+        ("[['INCR', 'n'], ['LPOP', 'n']]", "CommitUnconfirmed"),
+        ("[['INCR', 'n'], ['EXPIRE', 'late', 1]]", "CommitUnconfirmed"),
+        ("[['INCR', 'n'], ['KEYS', '*']]", "LockError"),
+    ],
+    ids=["done", "halted", "unconfirmed", "refused"],
+)
+def test_a_failed_extension_in_a_signal_handler_hides_no_commit(
+    site: Site, holder: Holder, commands: str, error: str
+) -> None:
+    refusals = Refusals(b"LOCK.EXTEND")
+
+    def interrupt_commit(words: list[bytes]) -> list[bytes]:
+        if words[0] == b"LOCK.COMMIT":
+            refusals.begin("NOREPLICAS no replica has confirmed", 100)
+            process_id = site.server.call("LOCK.INFO", "k")["held-by"][0]["owner"].split(":")[1]
+            os.kill(int(process_id), signal.SIGALRM)
+        if b"late" in words:
+            return [b"EVAL", b"redis.call('INCR', 'n') return redis.error_reply('UNBLOCKED too few replicas')", b"0"]
+        return refusals(words)
+
+    code = f"""
+        $server = ['host' => '127.0.0.1', 'port' => {site.add_proxy(interrupt_commit).port}];
+        $redis = new Illuminate\\Redis\\RedisManager(null, '{holder.client}', ['default' => $server]);
+        $hold = (new RedisLock\\Locks(fn () => $redis->resolve('default')->client()))->acquire('k', 600_000);
+        pcntl_async_signals(true);
+        pcntl_signal(SIGALRM, fn () => $hold->extend(600_000));
+        try {{
+            $hold->commit({commands});
+        }} catch (RedisLock\\LockError $error) {{
+            echo $error::class, ' ', $error->getMessage();
+        }}"""
+    found = php(holder.suite, code)
+    assert found.startswith(f"RedisLock\\{error} ")
+    assert "NOREPLICAS" in found
+    assert site.server.call("EXISTS", "n") == (error == "CommitUnconfirmed")
 
 
 WAIT_OF_LARAVEL = r"(new RedisLock\LaravelStore($locks, 900, $redis))->lock('k', 600)->block(30)"
