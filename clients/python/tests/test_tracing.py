@@ -112,7 +112,7 @@ def test_an_override_sees_the_lookups(sentinel: Server, instrumentor: RedisInstr
 
 
 def test_a_wrapper_without_wraps_sees_the_lookups(sentinel: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """clients/LIMITS.md advises this for a wrapper that maps addresses."""
+    """Such a wrapper may map addresses."""
 
     def watch(client: Any, *words: Any, **options: Any) -> Any:
         commands.append(words[0])
