@@ -129,10 +129,7 @@ class Cluster(Topology):
         """Returns the address at which this client reaches a server that another one has named."""
         if not host and sender:  # An empty host means that of the sender.
             host = sender[0]
-        remap = self._given.address_remap
-        if remap:
-            return tuple(remap((host, port)))
-        return host, port
+        return tuple(self._given.remap_host_port(host, port))
 
     def _search(self) -> set[Address]:
         seeds = [(node.host, node.port) for node in list(self._given.startup_nodes.values())]
