@@ -11,6 +11,8 @@ import (
 
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis-lock/redis-lock/clients/go/redsync"
+	direct "github.com/redis-lock/redis-lock/clients/go/redsync/goredis"
+	"github.com/redis/go-redis/v9"
 )
 
 // captureLog returns a function that counts a text in the default log. Its callers must not be parallel tests.
@@ -100,5 +102,25 @@ func TestACancelledWaitLogsItsLastError(t *testing.T) {
 	})).LockContext(ctx)
 	if err != redsync.ErrFailed || logged("NOREPLICAS") != 1 {
 		t.Error(err, logged("NOREPLICAS"))
+	}
+}
+
+// multiDB has the method by which the package knows a MultiDBClient. The oldest supported go-redis lacks that type.
+type multiDB struct{ *redis.Client }
+
+func (multiDB) ActiveDatabaseID() int { return 0 }
+
+func TestNewPoolWarnsOnceOfAClientThatMovesKeys(t *testing.T) {
+	logged := captureLog(t)
+	s := startServer(t)
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"only": s.Options().Addr}})
+	defer ring.Close()
+	for warnings, client := range []redis.UniversalClient{s.Client, ring, multiDB{s.Client}} {
+		for range 2 {
+			unlock(t, lock(t, redsync.New(direct.NewPool(client)).NewMutex("key", patient)))
+		}
+		if count := logged("two holders"); count != warnings {
+			t.Errorf("after %T, there are %d warnings", client, count)
+		}
 	}
 }

@@ -4,14 +4,31 @@ package goredis
 
 import (
 	"context"
+	"log/slog"
+	"sync"
 
 	pools "github.com/go-redsync/redsync/v4/redis"
 	upstream "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 )
 
+// Some programs make a pool for each lock.
+var warnedOfRing, warnedOfMultiDB sync.Once
+
 // NewPool returns a pool that sends all commands through the client. It also works with the original redsync.
-func NewPool(client redis.UniversalClient) pools.Pool { return pool{upstream.NewPool(client), client} }
+//
+// A [redis.Ring] and a MultiDBClient move keys between servers, which can give a lock two holders. NewPool logs one
+// warning for each of these types.
+func NewPool(client redis.UniversalClient) pools.Pool {
+	const risk = " moves keys when a server fails, so a lock can get two holders: make a pool for each server"
+	switch client.(type) {
+	case *redis.Ring:
+		warnedOfRing.Do(func() { slog.Warn("redsync: a Ring" + risk) })
+	case interface{ ActiveDatabaseID() int }: // The oldest supported go-redis lacks the type MultiDBClient.
+		warnedOfMultiDB.Do(func() { slog.Warn("redsync: a MultiDBClient" + risk) })
+	}
+	return pool{upstream.NewPool(client), client}
+}
 
 type pool struct {
 	pools.Pool
