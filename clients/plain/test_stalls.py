@@ -21,11 +21,11 @@ WORKERS = 20
 
 # Together, the replies have each type, numbers of several digits, and a value that begins like a reply.
 VALUE = "+491234567"
-DONE = '[["MGET","{b}x","{b}a"],["SET","{b}y",1],["STRLEN","{b}a"]]'
+DONE = '[["MGET","{b}a","{b}x"],["SET","{b}y",1],["STRLEN","{b}a"]]'
 HALTING = json.dumps([["GET", "{b}x"]] * 11 + [["LPOP", "{b}a"]], separators=(",", ":"))
 REPLIES = {
     "grant": b":382814799372296\r\n",
-    "done": b"*3\r\n*2\r\n$-1\r\n$10\r\n+491234567\r\n+OK\r\n:10\r\n",
+    "done": b"*3\r\n*2\r\n$10\r\n+491234567\r\n$-1\r\n+OK\r\n:10\r\n",
     "halted": b"-HALTED at command 12,",  # The holders do not use the rest.
 }
 
@@ -91,7 +91,7 @@ def stall(site: Site, holder: Holder, worker: Process, name: str) -> bool:
     if kind == "grant":
         assert line.startswith("error") or line == f"held {site.server.call('LOCK.FENCE', key)}", name
     else:
-        right = f'ok [[null,"{VALUE}"],"OK",10]' if kind == "done" else "halted 12"
+        right = f'ok [["{VALUE}",null],"OK",10]' if kind == "done" else "halted 12"
         assert line.startswith("unconfirmed") or line == right, name
     if not line.startswith("error"):
         assert ask(worker, f'commit [["INCR","{key}:n"]]', "ok") == "[1]", name
@@ -139,7 +139,7 @@ def test_a_steady_reply_can_take_longer_than_the_timeout(site: Site, holder: Hol
     if (holder.suite, holder.client, is_cluster) == ("bookworm", "phpredis", True):
         assert "read timeout" in ask(alice, f"commit {DONE}", "unconfirmed")
     else:
-        assert json.loads(ask(alice, f"commit {DONE}", "ok")) == [[None, VALUE], "OK", 10]
+        assert json.loads(ask(alice, f"commit {DONE}", "ok")) == [[VALUE, None], "OK", 10]
     ask(alice, "done", "ok")
 
 
