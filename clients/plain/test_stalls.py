@@ -25,6 +25,7 @@ DONE = '[["MGET","{b}a","{b}x"],["SET","{b}y",1],["STRLEN","{b}a"]]'
 HALTING = json.dumps([["GET", "{b}x"]] * 11 + [["LPOP", "{b}a"]], separators=(",", ":"))
 REPLIES = {
     "grant": b":382814799372296\r\n",
+    "nil": b"$-1\r\n",
     "done": b"*3\r\n*2\r\n$10\r\n+491234567\r\n$-1\r\n+OK\r\n:10\r\n",
     "halted": b"-HALTED at command 12,",  # The holders do not use the rest.
 }
@@ -40,7 +41,7 @@ class SlowReplies(Proxy):
         site.running.append(self)
 
     def _read(self, link: Link, source: socket.socket) -> Iterator[bytes]:
-        pattern = rb"(?:ACQUIRE\r\n\$\d+\r\n{b}(grant:[\d,]+)|COMMIT\r\n\$\d+\r\n{b}(\w+:[\d,]+))\r\n"
+        pattern = rb"(?:ACQUIRE\r\n\$\d+\r\n{b}(grant:[\d,]+)|(?:COMMIT|GUARD)\r\n\$\d+\r\n{b}(\w+:[\d,]+))\r\n"
         for data in super()._read(link, source):
             names = [b"".join(groups).decode() for groups in re.findall(pattern, bytes(link.sent))]
             start = 0
@@ -84,18 +85,24 @@ def stall(site: Site, holder: Holder, worker: Process, name: str) -> bool:
     worker.send(f"lock {key}")
     if kind != "grant":
         worker.read("held")
-        worker.send(f"commit {DONE if kind == 'done' else HALTING}")
+        worker.send({"nil": "guard GET {b}x", "done": f"commit {DONE}", "halted": f"commit {HALTING}"}[kind])
     if (line := read_outcome(holder, worker)) is None:
         worker.kill()
         return False
     if kind == "grant":
         assert line.startswith("error") or line == f"held {site.server.call('LOCK.FENCE', key)}", name
+    elif kind == "nil":
+        assert line.startswith("error") or line == "ok null", name
     else:
         right = f'ok [["{VALUE}",null],"OK",10]' if kind == "done" else "halted 12"
         assert line.startswith("unconfirmed") or line == right, name
-    if not line.startswith("error"):
-        assert ask(worker, f'commit [["INCR","{key}:n"]]', "ok") == "[1]", name
-        assert site.server.call("GET", f"{key}:n") == "1"
+    if kind != "grant" or line.startswith("held"):
+        line = ask(worker, f'commit [["INCR","{key}:n"]]', "")
+        # redis-client, which redis-rb uses, returns this nil before its last byte. The next reply meets the stall.
+        assert line == "ok [1]" or ((holder.example, name) == ("ruby", "nil:4") and line.startswith("unconfirmed")), (
+            name
+        )
+        eventually("the commit has run", lambda: site.server.call("GET", f"{key}:n") == "1")
         ask(worker, "done", "ok")
     ask(worker, "lock busy", "taken")
     return True
@@ -144,9 +151,11 @@ def test_a_steady_reply_can_take_longer_than_the_timeout(site: Site, holder: Hol
 
 
 @pytest.mark.parametrize("holder", holders("php"), ids=str)
-def test_a_wait_works_although_its_process_pauses_beyond_the_timeout(site: Site, holder: Holder) -> None:
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_a_wait_works_although_its_process_pauses_too_long(site: Site, holder: Holder, is_cluster: bool) -> None:
+    port = begin(site, is_cluster, 0).port
     site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
-    alice = holder.start(site, site.server.port, Settings(wait=40, timeout=TIMEOUT_S, session=True))
+    alice = holder.start(site, port, Settings(wait=40, timeout=TIMEOUT_S, session=True, cluster=is_cluster))
     alice.send("lock k")
     eventually("she waits", lambda: site.server.waiters("k"))
     alice.process.send_signal(signal.SIGSTOP)
