@@ -13,10 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	disagreement = "two connections disagree"
-	missedPrefix = "a hook adds a prefix"
-)
+const disagreement = "two connections disagree"
 
 // place is where a program's own commands go. The decoy is where they would go without the program's set-up.
 type place struct {
@@ -196,7 +193,7 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 				eventually(t, "the package warns once", func() bool { return logged(way.warning) == 1 })
 				return
 			}
-			if warnings := logged(disagreement) + logged(missedPrefix) + logged("could not be extended"); warnings > 0 {
+			if warnings := logged(disagreement) + logged("could not be extended"); warnings > 0 {
 				t.Error(warnings, " warnings")
 			}
 			if stats := p.decoy.Info(t.Context(), "commandstats").Val(); strings.Contains(stats, "cmdstat_lock.") {
@@ -206,35 +203,19 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 	}
 }
 
-func TestAHookThatPrefixesOnlyTheLockOfAWriteIsLoggedOnce(t *testing.T) {
+// A hook that keeps locks under a prefix of their own is no mistake, so this gives no warning.
+func TestAHookThatPrefixesOnlyTheLockLeavesTheKeysOfAWrite(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
-	client.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-		if last := len(cmd.Args()) - 1; cmd.Args()[last] == "known" {
-			cmd.Args()[last] = "app:known"
-		}
-		return renameInPlace(ctx, cmd, next)
+	client.AddHook(processHook(renameInPlace))
+	logger, logged := logFile(t)
+	locks := closing(t, redislock.New(client, logger, longLease))
+	check(t, locks.Do(t.Context(), "key", func(ctx context.Context, token int64) error {
+		_, err := locks.Commit(ctx, "key", token, [][]any{{"INCR", "count"}, {"INCR", "app:count"}})
+		return err
 	}))
-	for _, row := range []struct {
-		key      any
-		warnings int
-	}{{"count", 1}, {"known", 0}, {"app:by-hand", 0}, {[]byte("app:bytes"), 0}} {
-		for _, isCommit := range []bool{false, true} {
-			logger, logged := logFile(t)
-			locks := closing(t, redislock.New(client, logger, longLease))
-			for range 2 {
-				check(t, locks.Do(t.Context(), "key", func(ctx context.Context, token int64) error {
-					if !isCommit {
-						return locks.Guard(ctx, "key", token, "INCR", row.key).Err()
-					}
-					_, err := locks.Commit(ctx, "key", token, [][]any{{"INCR", row.key}})
-					return err
-				}))
-			}
-			if count := logged(missedPrefix); count != row.warnings {
-				t.Errorf("%s has %d warnings", row.key, count)
-			}
-		}
+	if count := s.Exists(t.Context(), "count", "app:count").Val(); count != 2 || logged("prefix") > 0 {
+		t.Error(count, " keys, and ", logged("prefix"), " warnings")
 	}
 }
