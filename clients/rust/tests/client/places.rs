@@ -138,9 +138,8 @@ fn database_in_the_builder_of_a_sentinel_client() -> Outcome {
     expect_same_place(&Client::sentinel(build()?), &mut build()?.get_connection()?)
 }
 
-/// The first node is down, so the client has only the address without a database.
-fn database_of_the_first_node_of_a_cluster() -> Outcome {
-    let nodes = |server: &Server| [url(free_port(), "/2"), url(server.port(), "")];
+fn database_of_a_cluster() -> Outcome {
+    let nodes = |server: &Server| [url(free_port(), "/2"), url(server.port(), "/2")];
     let plain = Server::start();
     if plain.client().texts("CONFIG GET cluster-databases").is_empty() {
         // Only Valkey 9 has databases in a cluster. A plain server acts as a node with all slots.
@@ -161,7 +160,7 @@ fn all_commands_go_where_those_of_the_program_go() {
         ("own type", own_type_of_address_with_tcp_settings),
         ("sentinel", database_behind_a_sentinel_on_a_unix_socket),
         ("builder", database_in_the_builder_of_a_sentinel_client),
-        ("cluster", database_of_the_first_node_of_a_cluster),
+        ("cluster", database_of_a_cluster),
     ];
     std::thread::scope(|scope| {
         for (name, way) in ways {
@@ -172,19 +171,14 @@ fn all_commands_go_where_those_of_the_program_go() {
 }
 
 #[test]
-fn only_nodes_that_contradict_the_first_database_give_a_warning() {
-    for (first, second, warning) in [
-        ("", "", None),
-        ("/2", "", None),
-        ("/2", "/2", None),
-        ("/2", "/3", Some("use database 2")),
-        ("", "/3", Some("use database 0")),
-    ] {
+fn nodes_with_different_databases_give_one_warning() {
+    for (first, second, warnings) in
+        [("", "/0", 0), ("/2", "/2", 0), ("/2", "", 1), ("/2", "/3", 1), ("", "/3", 1)]
+    {
         let nodes = [url(1, first), url(2, second), url(3, second)];
-        assert_eq!(ClusterClient::new(nodes.clone()).is_err(), warning.is_some());
         let (locks, text) = with_warnings(|| Client::cluster(nodes));
         assert!(locks.is_ok());
-        assert!(warning.map_or(text.is_empty(), |it| text.matches(it).count() == 1), "{text}");
+        assert_eq!(text.matches("different databases").count(), warnings, "{text}");
     }
 }
 
