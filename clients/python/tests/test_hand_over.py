@@ -196,7 +196,16 @@ def test_the_next_request_settles_an_unconfirmed_reservation(shop: Shop, server:
         shop.request()
     shop.await_free_lock()
     assert shop.request() is not has_run
-    assert shop.queued_tickets() == [server.call("GET", TICKET)]
+    assert shop.queued_tickets().count(server.call("GET", TICKET)) == (2 if has_run else 1)
+
+
+def test_an_unconfirmed_reservation_gets_its_job_without_a_further_request(shop: Shop) -> None:
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+    with pytest.raises(redislock.Unconfirmed):
+        shop.request()
+    with shop.worker():
+        shop.await_ends(1)
+    assert shop.count_reports() == 1
 
 
 def test_a_further_request_neither_replaces_nor_extends_the_ticket(shop: Shop, server: Server) -> None:
