@@ -252,6 +252,10 @@ def test_maps_in_a_failover(setup: Sentinel) -> None:
             state: Any = self.sentinels[0].sentinel_master(service_name)
             return state["ip"], state["port"]
 
+    class AsksOtherwiseAndMaps(AsksOtherwise):
+        def discover_master(self, service_name: str) -> Address:
+            return ALIAS, super().discover_master(service_name)[1]
+
     def use(locks: Locks, address: Address, mark: str) -> None:
         def has_moved() -> bool:
             topology.refresh()
@@ -280,6 +284,7 @@ def test_maps_in_a_failover(setup: Sentinel) -> None:
     for library in LIBRARIES[:2]:
         clients.append((library.Sentinel(sentinels, force_master_ip=ALIAS).master_for("main"), (ALIAS, new.port)))
     clients.append((AsksOtherwise(sentinels).master_for("main"), (HOST, new.port)))
+    clients.append((AsksOtherwiseAndMaps(sentinels).master_for("main"), (ALIAS, new.port)))
     users = [(setup.cleanup.enter_context(closing(Locks(it, ttl=LONG, wait=PATIENCE_S))), to) for it, to in clients]
     for locks, _ in users:
         with locks.lock("k"):
@@ -372,11 +377,11 @@ def test_a_client_that_moves(change: str, setup: Single, caplog: pytest.LogCaptu
         assert ["old address or database" in text for text in warnings(caplog)] == [True]
 
 
-def test_a_lazy_proxy_without_its_client(server: Server) -> None:
+def test_a_lock_does_not_use_a_lazy_proxy(server: Server) -> None:
     class Lazy:
         def __getattribute__(self, name: str) -> Any:
             if not context:
-                raise RuntimeError("Working outside of application context.")
+                pytest.fail("Flask would fail here, or build another client.")
             return getattr(context[0], name)
 
     context = [server.client]

@@ -1,10 +1,9 @@
 """Warns if the user's client goes where the package cannot follow.
 
-Most overrides only trace or count, so an override alone causes no warning.
+Most overrides only trace or count. So only those that are likely to choose the address cause a warning.
 """
 
 import logging
-from contextlib import suppress
 from functools import cache
 from typing import Any
 
@@ -20,7 +19,8 @@ class Detours:
     """Watches the pool of a client. The package takes only its class and its settings for connections."""
 
     def __init__(self, client: Any, pool: Any) -> None:
-        self._client = client
+        # A lazy proxy can build a new client for each use, so the package does not look at it again.
+        self._client = client if any(map(_is_of_library, type(client).__mro__)) else None
         self._pool = pool
         self._first_place: list[str] | None = None  # at the first lock, before which a program may change it
         settings = pool.connection_kwargs
@@ -34,11 +34,12 @@ class Detours:
 
     def warn_of_move(self) -> None:
         """A program can replace the pool, or change its settings. The package's open connections do not follow."""
+        if self._client is None:
+            return
         self._first_place = self._first_place or _place_of(self._pool)
-        with suppress(AttributeError, LookupError, RuntimeError):  # A lazy proxy can lack its client in this context.
-            place = _place_of(self._client.connection_pool)
-            if place and self._first_place and place != self._first_place:
-                _warn_once(MOVED)
+        place = _place_of(self._client.connection_pool)
+        if place and self._first_place and place != self._first_place:
+            _warn_once(MOVED)
 
 
 def _place_of(pool: Any) -> list[str] | None:
@@ -50,8 +51,12 @@ def _place_of(pool: Any) -> list[str] | None:
 
 
 def _is_replaced(owner: object, name: str) -> bool:
-    module = getattr(getattr(owner, name, None), "__module__", None)
-    return isinstance(module, str) and module.partition(".")[0] not in ("redis", "valkey")
+    part = getattr(owner, name, None)
+    return hasattr(part, "__module__") and not _is_of_library(part)
+
+
+def _is_of_library(part: object) -> bool:
+    return str(part.__module__).partition(".")[0] in ("redis", "valkey")
 
 
 @cache
