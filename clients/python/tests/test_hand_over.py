@@ -187,25 +187,23 @@ def test_the_next_request_replaces_a_job_that_has_not_reached_the_broker(shop: S
 
 
 @pytest.mark.parametrize("has_run", [True, False])
-def test_the_next_request_settles_an_unconfirmed_reservation(shop: Shop, server: Server, has_run: bool) -> None:
+def test_an_unconfirmed_reservation_is_settled(shop: Shop, server: Server, has_run: bool) -> None:
     if has_run:
         shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
     else:
         shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)
+    assert shop.request()
+    assert shop.refusals.seen == 2
+    assert shop.queued_tickets() == [server.call("GET", TICKET)]
+
+
+def test_the_next_request_queues_a_reservation_that_has_stayed_unconfirmed(shop: Shop, server: Server) -> None:
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 2)
     with pytest.raises(redislock.Unconfirmed):
         shop.request()
     shop.await_free_lock()
-    assert shop.request() is not has_run
-    assert shop.queued_tickets().count(server.call("GET", TICKET)) == (2 if has_run else 1)
-
-
-def test_an_unconfirmed_reservation_gets_its_job_without_a_further_request(shop: Shop) -> None:
-    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
-    with pytest.raises(redislock.Unconfirmed):
-        shop.request()
-    with shop.worker():
-        shop.await_ends(1)
-    assert shop.count_reports() == 1
+    assert not shop.request()
+    assert shop.queued_tickets() == [server.call("GET", TICKET)]
 
 
 def test_a_further_request_neither_replaces_nor_extends_the_ticket(shop: Shop, server: Server) -> None:
@@ -213,6 +211,7 @@ def test_a_further_request_neither_replaces_nor_extends_the_ticket(shop: Shop, s
     shop.await_free_lock()
     first_ticket = server.call("GET", TICKET)
     server.call("EXPIRE", TICKET, 600)
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
     assert not shop.request()
     assert shop.queued_tickets() == [first_ticket] * 2
     assert server.call("GET", TICKET) == first_ticket
