@@ -243,28 +243,34 @@ def test_the_exit_follows_the_map(setup: Single, run: Run) -> None:
     assert not setup.server.call("EXISTS", "k")
 
 
+class AsksOtherwise(redis.Sentinel):
+    def discover_master(self, service_name: str) -> Address:
+        state: Any = self.sentinels[0].sentinel_master(service_name)
+        return state["ip"], state["port"]
+
+
+class AsksOtherwiseAndMaps(AsksOtherwise):
+    def discover_master(self, service_name: str) -> Address:
+        return ALIAS, super().discover_master(service_name)[1]
+
+
+def await_lookup(locks: Locks, address: Address) -> None:
+    def has_moved() -> bool:
+        topology.refresh()
+        return topology.searched_at > before and address_of(locks) == address
+
+    # It takes no lock meanwhile. One of the old master would rightly be lost.
+    topology: Any = locks._runtime().router.topology
+    before = topology.searched_at
+    eventually("a new lookup has the address", has_moved)
+
+
 @pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
 def test_maps_in_a_failover(setup: Sentinel) -> None:
     """The locks reach the new master by its mapped address, while the sentinel still lists the old one, and later."""
 
-    class AsksOtherwise(redis.Sentinel):
-        def discover_master(self, service_name: str) -> Address:
-            state: Any = self.sentinels[0].sentinel_master(service_name)
-            return state["ip"], state["port"]
-
-    class AsksOtherwiseAndMaps(AsksOtherwise):
-        def discover_master(self, service_name: str) -> Address:
-            return ALIAS, super().discover_master(service_name)[1]
-
     def use(locks: Locks, address: Address, mark: str) -> None:
-        def has_moved() -> bool:
-            topology.refresh()
-            return topology.searched_at > before and address_of(locks) == address
-
-        # It takes no lock meanwhile. One of the old master would rightly be lost.
-        topology: Any = locks._runtime().router.topology
-        before = topology.searched_at
-        eventually("a new lookup has the address", has_moved)
+        await_lookup(locks, address)
         with locks.lock("k") as hold:
             hold.commit(("INCR", mark))
 
@@ -296,6 +302,8 @@ def test_maps_in_a_failover(setup: Sentinel) -> None:
         server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
     for user in users:
         use(*user, "during")
+    with closing(Locks(mapped(redis, setup.sentinel, lambda _: (ALIAS, old.port)))) as locks:
+        await_lookup(locks, (ALIAS, old.port))  # A forwarded port can have the number of the old master's.
     assert int(setup.sentinel.call("SENTINEL", "MASTER", "main")["port"]) == old.port
 
     stubborn.call("ACL", "SETUSER", "default", "+slaveof", "+replicaof")
