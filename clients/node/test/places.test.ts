@@ -4,12 +4,14 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
+import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { createClientPool, createMultiDbClientPool, createMultiDbSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { host, ignore, type Library } from './clients';
 import { eventually, LONG, type Program, type Scene, type Server, suite } from './scene';
 
+const HAS_IPV6 = Object.values(networkInterfaces()).flat().some((it) => it?.address === '::1');
 const CLUSTER = ['cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`];
 const IMPORTS = {
   'ioredis': `import { AbstractConnector, Cluster, Command, Redis, SentinelConnector } from 'ioredis';`,
@@ -137,7 +139,8 @@ suite('the place of the commands', {
     }), { real, db: 3, prefix: 'é:' });
   },
 
-  async family(scene) {
+  async family(scene, context) {
+    if (!HAS_IPV6) return context.skip('this machine lacks ::1');
     const [real, decoy] = await pair(scene);
     await proxy(scene, real, decoy.port, '::1');
     // Not every machine has an IPv6 address for localhost. The thread of the exit lacks this one, so it may free nothing.
@@ -281,7 +284,8 @@ suite('the place of the commands with ioredis', {
     await follows(scene, `new Redis({ name: 'main', sentinels: [${at(await sentinelOf(scene, real))}], path: '${path}' })`, { real, decoy });
   },
 
-  async 'Sentinel applies family only to the sentinels'(scene) {
+  async 'Sentinel applies family only to the sentinels'(scene, context) {
+    if (!HAS_IPV6) return context.skip('this machine lacks ::1');
     const [real, decoy] = await pair(scene);
     await proxy(scene, decoy, real.port, '::1');
     const resolver = `dns.lookup = (name, { family, all }, done) => {
@@ -318,7 +322,8 @@ suite('the place of the commands with ioredis', {
 }, ['ioredis']);
 
 suite('the place of the commands with node-redis', {
-  async 'socket.lookup'(scene) {
+  async 'socket.lookup'(scene, context) {
+    if (!HAS_IPV6) return context.skip('this machine lacks ::1');
     const [real, decoy] = await pair(scene);
     await proxy(scene, real, decoy.port, '::1');
     const lookup = `(name, { all }, done) => (all ? done(null, [{ address: '::1', family: 6 }]) : done(null, '::1', 6))`;

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { describe, it } from 'node:test';
+import { describe, it, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import 'redis'; // Loading it later would block the timers of running tests.
@@ -163,7 +163,7 @@ export class Scene {
   }
 }
 
-export type Tests = Record<string, (scene: Scene) => Promise<void>>;
+export type Tests = Record<string, (scene: Scene, context: TestContext) => Promise<void>>;
 
 export function suite(title: string, tests: Tests, libraries: readonly Library[] = LIBRARIES): void {
   void describe(title, { concurrency: 4 }, () => {
@@ -174,7 +174,7 @@ export function suite(title: string, tests: Tests, libraries: readonly Library[]
           context.after(async () => {
             for (const cleanup of scene.cleanups.reverse()) await cleanup();
           });
-          return test(scene);
+          return test(scene, context);
         });
       }
     }
