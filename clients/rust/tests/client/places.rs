@@ -1,5 +1,5 @@
 //! Tests each way in which the crate `redis` lets a program choose its server or its database.
-//! That crate has no way to change keys.
+//! The crate never renames keys, so no test covers a prefix.
 
 use super::support::cluster::{alone_with, two_with};
 use super::support::config::binary;
