@@ -14,6 +14,7 @@ pub enum Rights {
     Limited,
 }
 
+/// Can return `Limited` needlessly, because a later rule or a selector can give a right back.
 pub fn read(server: &mut Server) -> Result<Rights> {
     let user: Fields = server.call(cmd("ACL").arg("GETUSER").arg("default"))?;
     if user.text("keys") != "~*" {
