@@ -71,6 +71,7 @@ pub fn quoted(word: &str) -> String {
 }
 
 /// Returns a name for JSON: the name itself, with `\xff` for each byte that is not UTF-8.
+/// Backslashes are not escaped, so two names can look the same.
 pub fn spelling(name: &[u8]) -> String {
     name.utf8_chunks().map(|it| format!("{}{}", it.valid(), it.invalid().escape_ascii())).collect()
 }

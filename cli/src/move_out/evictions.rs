@@ -2,6 +2,9 @@
 //!
 //! Requests and replies count toward `maxmemory`, and the size of a reply is not known in advance.
 //! `maxmemory 0` would also prevent evictions, but would let clients fill the machine.
+//! Copying a compressed list can need memory for its uncompressed size.
+//!
+//! If the policy was LFU, keys that are used or copied meanwhile get an arbitrary LFU counter.
 
 use super::fence::Fence;
 use super::settings::Saved;

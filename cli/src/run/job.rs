@@ -73,6 +73,7 @@ impl Job {
             Action::End => self.group.end(signal, self.grace),
             // The signal would kill the workers and helpers of a daemon that do not expect it.
             Action::Forward if self.status.is_none() => _ = kill(self.group.id, signal),
+            // The job's first process has ended, so its orphans take its place.
             Action::Forward => self.group.send_to_orphans(signal),
             // Ctrl-Z has also stopped the other programs of a pipeline.
             Action::Suspend => resume(getpgrp(), out),
