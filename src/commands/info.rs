@@ -64,6 +64,7 @@ fn holder(hold: &Hold, now: Now) -> Reply {
     let is_live = hold.is_live(now.boot);
     // A lease can expire some time before the engine ends the hold.
     let until = if is_live { hold.until } else { hold.locked_until() };
+    // This can be too large for a grant in the 15 seconds after a stall.
     let held = now.wall.as_unix_ms().saturating_sub(hold.token.issued_at().as_unix_ms());
     let stage = if is_live { "live" } else { "cooling" };
     let session = hold.options().session.filter(|client| *client != ClientId::ELSEWHERE);

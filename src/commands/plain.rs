@@ -115,7 +115,8 @@ const WRITES: &[&str] = &[
     "zunionstore",
 ];
 
-/// In alphabetical order.
+/// In alphabetical order. A read replicates only what it would without the guard: the deletion of
+/// an expired key, and the cached result of PFCOUNT.
 const READS: &[&str] = &[
     "arcount",
     "arget",

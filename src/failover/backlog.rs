@@ -3,6 +3,9 @@
 //! After a master's restart from an RDB file, its replicas can continue the stream, but only while
 //! the replication backlog has its beginning. A takeover sends every hold, and some ten thousand holds
 //! fill the default backlog before the replicas have reconnected.
+//!
+//! The pause helps only if the replicas reconnect within two seconds. The writes of that time must
+//! fit into a third of the backlog, which needs at least 1 MB.
 
 use crate::server::Context;
 use crate::server::global::Global;

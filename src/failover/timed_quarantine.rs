@@ -107,7 +107,8 @@ fn last_for(more: Millis) -> Millis {
     now.until(until)
 }
 
-/// After a promotion, restarts the quarantine periodically until the server accepts writes.
+/// After a promotion, restarts the quarantine periodically until the server accepts writes. So a
+/// lease must outlast the failover, and then the time in which the old master can still grant.
 pub fn cron(ctx: Context<'_>) {
     if !FACTS.with(|facts| facts.is_waiting_for_replicas) {
         return;
