@@ -1,4 +1,4 @@
-"""A start that truncates the AOF can leave an open MULTI in it. INSTALL has the cure."""
+"""A start that truncates the AOF can leave an open MULTI in it. OPERATIONS has the cure."""
 
 import re
 
@@ -7,7 +7,7 @@ from sales import LEASE_MS, SAFEST, await_rewrite, is_free, restart, sales, sell
 from servers import ROOT, Server
 from site_under_test import Site, choose_server
 
-INSTALL = (ROOT / "docs/INSTALL.md").read_text()
+OPERATIONS = (ROOT / "docs/OPERATIONS.md").read_text()
 # The cases without the cure show that the server has the bug.
 with_and_without_cure = pytest.mark.parametrize("is_cured", [True, False])
 
@@ -27,7 +27,7 @@ def server(site: Site, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureR
 
 
 def cure(server: Server) -> None:
-    [(command, message)] = re.findall(r"run `(\w+)` whenever the log says `(.*?)`", INSTALL)
+    [(command, message)] = re.findall(r"Run `(\w+)` after a start that logs `(.*?)`", OPERATIONS)
     assert message in (server.folder / "log").read_text()
     server.call(command)
     await_rewrite(server)
