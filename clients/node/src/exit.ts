@@ -2,6 +2,9 @@
 //
 // A listener for a signal changes the program: the signal no longer ends it at once, but waits for the event loop.
 // So the package listens only while it has requests, and only for signals that the program does not handle itself.
+//
+// A lock stays until its lease expires if an `exit` listener of the program throws, calls `process.exit()`, or is added
+// in the same tick as the exit. So does a lock that has just moved to a master which the package has not contacted yet.
 
 import { constants } from 'node:os';
 import { endInThread, type ExitRequest } from './exit-thread';

@@ -96,6 +96,7 @@ def _install() -> None:
 
 
 def _uninstall() -> None:
+    """A signal that arrives meanwhile can be lost. To prevent that, `handle_signals()` keeps the handler installed."""
     with suppress(IndexError):  # A finalizer or a signal handler has done the rest.
         while _handled:
             number = _handled.pop()
@@ -128,7 +129,10 @@ def _after_fork() -> None:
 
 
 def _on_signal(number: int, _: object) -> None:
-    """Acts like the signal's default action, even if a handler of the program calls this function."""
+    """Acts like the signal's default action, even if a handler of the program calls this function.
+
+    Python runs a handler only between its instructions. So a long C call delays the signal, and rarely `sleep` does.
+    """
 
     def end() -> None:
         try:
@@ -158,7 +162,7 @@ def _at_exit() -> None:
     """Frees all locks at the exit.
 
     Later exit handlers may take locks, or wait for a thread that takes one. So the halt of requests does not apply to
-    this thread, and has a time limit.
+    this thread, and has a time limit. A lock that another thread takes after that limit can stay until it expires.
     """
     for runtime in list(_runtimes):
         runtime.halt(EXIT_TIME, but_thread=threading.get_ident())
@@ -191,7 +195,10 @@ def _last_commands_by_master() -> dict[tuple[Runtime[Request], Address | None], 
 
 
 def _send_to(runtime: Runtime[Request], address: Address, commands: list[Command]) -> None:
-    """Prefers an open connection, unless a forked child would keep that open beyond the end of this process."""
+    """Prefers an open connection, unless a forked child would keep that open beyond the end of this process.
+
+    If no new connection opens within MASTER_TIME, the locks stay until their leases expire.
+    """
     master = runtime.router.master(address)
     connection = None if _has_forked else master.pool.take_soon(MASTER_TIME)
     if connection:

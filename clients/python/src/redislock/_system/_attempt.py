@@ -14,7 +14,10 @@ class StillOpening(Exception):
 
 
 class Attempt(Generic[T]):
-    """Runs a job in a thread of its own, so that other connections or servers can be tried meanwhile."""
+    """Runs a job in a thread of its own, so that other connections or servers can be tried meanwhile.
+
+    Nothing can abort an attempt to connect, not even `close`. Its thread stays until the timeout.
+    """
 
     # `ended_at` is set last. So a thread that sees it also finds the result or the error.
     result: T

@@ -14,6 +14,9 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>In a ForkJoinPool, a future's own `get` and `join` run queued tasks in the waiting thread. So do the blocking
  * methods of Lettuce and Redisson. Such a task could enter the caller's lock, or wait for it for ever.
+ *
+ * <p>The futures that the package hands out are ordinary ones, because the user's work behind them can need a thread of
+ * the same pool.
  */
 public final class Blocking {
     /** Is 292 years. */
