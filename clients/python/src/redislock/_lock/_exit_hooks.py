@@ -131,7 +131,8 @@ def _after_fork() -> None:
 def _on_signal(number: int, _: object) -> None:
     """Acts like the signal's default action, even if a handler of the program calls this function.
 
-    Python runs a handler only between its instructions. So a long C call delays the signal, and rarely `sleep` does.
+    Python runs a handler only between its instructions. So a long C call delays the signal. `sleep` can too, but
+    rarely.
     """
 
     def end() -> None:
