@@ -172,7 +172,7 @@ pub fn check_login(address: &Address) -> Result {
 /// Returns whether a server or a sentinel refuses a client that does not log in. A successful login
 /// does not show that, because a user without a password accepts any password.
 ///
-/// A user `default` without a password counts as no login, even if that user has no rights. A
+/// Returns false if the user `default` has no password, even if that user has no rights. A
 /// refusal counts as `NOAUTH` in `INFO errorstats`.
 pub fn needs_login(host: &ConnectionInfo) -> Result<bool> {
     let without_login = host.clone().set_redis_settings(RedisConnectionInfo::default());

@@ -27,9 +27,8 @@ groups:
       # whose standbys wait for ever: add the families of yours to `family!~`. The third part watches each server that exports no
       # families. All count the waiters with BLOCK and with QUEUE. A replica can have queues, but counts no grants or extensions.
       #
-      # The alert misses a hung holder of a semaphore whose other permits keep changing hands. Without the series of each family,
-      # other locks can hide a stuck one. If waiters time out, the alert fires only if Prometheus sees a waiter at least every five
-      # minutes. It can keep firing for five minutes after the hold ends.
+      # The alert misses a hung holder of a semaphore whose other permits keep changing hands.
+      # If waiters time out, the alert fires only if Prometheus sees a waiter at least every five minutes.
       - alert: RedisLockNoHandOver
         expr: >
           (
