@@ -110,8 +110,7 @@ def test_parallel_requests_a_duplicate_job_and_an_expired_ticket(shop: Shop, ser
     shop.await_free_lock()
     assert not shop.request(), "the ticket reserves the work while the job is queued"
     shop.broker.call("LPUSH", "celery", shop.broker.call("LINDEX", "celery", 0))  # The broker delivers this job twice.
-    jobs = shop.count_queued_jobs()
-    assert jobs >= 4
+    assert shop.count_queued_jobs() == 3, "a refused request queues no job"
 
     server.call("SET", "pause", 1)
     with shop.worker():
@@ -119,7 +118,7 @@ def test_parallel_requests_a_duplicate_job_and_an_expired_ticket(shop: Shop, ser
         eventually("another job waits for the lock", lambda: server.waiters(LOCK))
         assert not shop.request(), "the lock reserves the work while the job runs"
         server.call("DEL", "pause")
-        shop.await_ends(jobs)
+        shop.await_ends(3)
         assert (server.call("LLEN", "begun"), shop.count_reports()) == (1, 1)
         eventually("the next request is accepted", shop.request)
         eventually("it gets its own report", lambda: shop.count_reports() == 2)
@@ -158,7 +157,9 @@ def test_killed_workers_and_an_unconfirmed_result(shop: Shop, server: Server) ->
 def expect_one_report_for_the_next_request(shop: Shop, ended_jobs: int) -> None:
     """Needs a running worker."""
     assert shop.count_reports() == 0
-    shop.request()
+    assert not shop.server.call("EXISTS", TICKET)
+    shop.await_free_lock()
+    assert shop.request()
     shop.await_ends(ended_jobs + 1)
     assert (shop.count_reports(), shop.count_queued_jobs()) == (1, 0)
     assert not shop.server.call("EXISTS", TICKET)
@@ -169,19 +170,23 @@ def test_the_next_request_replaces_a_job_that_has_raised(shop: Shop, server: Ser
     assert shop.request()
     with shop.worker():
         shop.await_ends(1)
-        shop.await_free_lock()
-        assert server.call("EXISTS", TICKET)
         expect_one_report_for_the_next_request(shop, ended_jobs=1)
     assert server.call("LLEN", "begun") == 2
+
+
+def test_a_job_that_is_retried_keeps_its_ticket(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)
+    with shop.worker():
+        shop.await_ends(1)
+    assert (server.call("LLEN", "begun"), shop.count_reports()) == (2, 1)
 
 
 def test_the_next_request_replaces_a_job_that_has_not_reached_the_broker(shop: Shop, server: Server) -> None:
     shop.broker.kill()
     with pytest.raises(shop.names["write_report"].OperationalError):
         shop.request()
-    assert server.call("EXISTS", TICKET)
     assert shop.broker.start()
-    shop.await_free_lock()
     with shop.worker():
         expect_one_report_for_the_next_request(shop, ended_jobs=0)
 
@@ -197,28 +202,31 @@ def test_an_unconfirmed_reservation_is_settled(shop: Shop, server: Server, has_r
     assert shop.queued_tickets() == [server.call("GET", TICKET)]
 
 
-def test_the_next_request_queues_a_reservation_that_has_stayed_unconfirmed(shop: Shop, server: Server) -> None:
-    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 2)
-    with pytest.raises(redislock.Unconfirmed):
-        shop.request()
-    shop.await_free_lock()
-    assert not shop.request()
-    assert shop.queued_tickets() == [server.call("GET", TICKET)]
-
-
-def test_a_further_request_neither_replaces_nor_extends_the_ticket(shop: Shop, server: Server) -> None:
+def test_an_unconfirmed_reservation_does_not_replace_another(shop: Shop, server: Server) -> None:
     assert shop.request()
     shop.await_free_lock()
     first_ticket = server.call("GET", TICKET)
-    server.call("EXPIRE", TICKET, 600)
     shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
     assert not shop.request()
-    assert shop.queued_tickets() == [first_ticket] * 2
     assert server.call("GET", TICKET) == first_ticket
-    assert server.call("TTL", TICKET) <= 600
+
+
+def test_a_reservation_that_stays_unconfirmed_still_gets_its_job(shop: Shop) -> None:
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 2)
+    with pytest.raises(redislock.Unconfirmed):
+        shop.request()
+    with shop.worker():
+        shop.await_ends(1)
+    assert shop.count_reports() == 1
 
 
 def test_a_request_that_finds_the_lock_taken_queues_nothing(shop: Shop, server: Server) -> None:
     server.call("LOCK.ACQUIRE", LOCK, "other", 600_000)
     assert not shop.request()
     assert (shop.count_queued_jobs(), server.call("EXISTS", TICKET)) == (0, 0)
+
+
+def test_cancel_leaves_the_ticket_of_another_request(shop: Shop, server: Server) -> None:
+    assert shop.request()
+    shop.names["cancel"](7, "an expired ticket")
+    assert server.call("EXISTS", TICKET)
