@@ -131,3 +131,11 @@ def test_a_client_object_or_a_pool_gets_the_right_call(site: Site, holder: Holde
     assert "secret" not in messages[0]
     call = re.findall(r"RedisLock::Locks.new\(.*\)", messages[0])[0].replace("6379", str(site.server.port))
     assert with_locks(holder, 0, f'\nrequire "redis"; {call}.hold("k") {{ puts "held" }}') == ["held"]
+
+
+def test_a_proxy_of_the_class_works(site: Site, holder: Holder) -> None:
+    client = "Redis" if holder.client == "redis-rb" else "RedisClient"
+    code = f"""
+        proxy = Class.new {{ def method_missing(name, **settings) = {client}.send(name, **settings) }}.new
+        RedisLock::Locks.new(proxy, port: {site.server.port}).hold("k") {{ puts "held" }}"""
+    assert with_locks(holder, site.server.port, code) == ["held"]
