@@ -17,12 +17,15 @@ final class Turns implements Workload {
     }
 
     private final Lock lock;
+    private final Runnable command;
     private final int callers;
     private final long workNs;
     private final ExecutorService threads;
 
-    Turns(Lock lock, int callers, long workNs) {
+    /** Each hold begins with {@code command}. */
+    Turns(Lock lock, Runnable command, int callers, long workNs) {
         this.lock = lock;
+        this.command = command;
         this.callers = callers;
         this.workNs = workNs;
         this.threads = Executors.newFixedThreadPool(callers);
@@ -41,6 +44,7 @@ final class Turns implements Workload {
         var turns = new ArrayList<Turn>();
         for (long asked = System.nanoTime(); asked < end; asked = System.nanoTime()) {
             lock.lock();
+            command.run();
             long began = System.nanoTime();
             long done = began + workNs;
             while (System.nanoTime() < done) LockSupport.parkNanos(done - System.nanoTime());

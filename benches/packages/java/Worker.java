@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.concurrent.locks.Lock;
 import java.util.function.Function;
 import org.redisson.Redisson;
+import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /** The worker for Java: see ../worker. The peer is Redisson's {@code RLock}. */
@@ -30,7 +31,11 @@ public final class Worker {
         int callers = Integer.parseInt(args[3]);
         long workNs = Workload.nanoseconds(args[4]);
         return switch (args[5]) {
-            case "turns" -> new Turns(connect(side, server).apply(key), callers, workNs);
+            case "turns" -> new Turns(connect(side, server).apply(key), () -> {}, callers, workNs);
+            case "reads" -> {
+                Runnable get = redisson(server).getBucket("data")::get;
+                yield new Turns(connect(side, server).apply(key), get, callers, workNs);
+            }
             case "crowd" -> new Crowd(connect(side, server), key, callers, workNs);
             case "held" -> {
                 if (!side.equals("ours")) throw new IllegalArgumentException("Only the package keeps locks.");
@@ -43,8 +48,12 @@ public final class Worker {
     private static Function<String, Lock> connect(String side, String server) {
         if (side.equals("ours")) return Locks.connect(server)::lock;
         if (!side.equals("peer")) throw new IllegalArgumentException("There is no lock '" + side + "'.");
+        return redisson(server)::getLock;
+    }
+
+    private static RedissonClient redisson(String server) {
         var config = new Config();
         config.useSingleServer().setAddress(server);
-        return Redisson.create(config)::getLock;
+        return Redisson.create(config);
     }
 }

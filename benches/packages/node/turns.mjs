@@ -12,10 +12,11 @@ function now() {
  * @param {number} end
  * @returns {Promise<number[][]>}
  */
-async function takeTurns({ locks, key, ttlMs, work }, end) {
+async function takeTurns({ locks, key, ttlMs, command, work }, end) {
   const turns = [];
   for (let asked = now(); asked < end; asked = now()) {
     await locks.using([key], ttlMs, async () => {
+      if (command) await command();
       const began = now();
       const done = began + work;
       // Node has no exact timer. This loop lets other events run.

@@ -15,29 +15,31 @@ import { turns } from './turns.mjs';
  * @property {string} key
  * @property {number} ttlMs
  * @property {number} callers
+ * @property {(() => Promise<unknown>) | undefined} command what each turn sends first
  * @property {number} work in seconds
  */
 
 const TTL_MS = 30_000;
 const [name, side, port, key, callers, work, workload] = process.argv.slice(2);
 if (side !== 'ours' && side !== 'peer') throw new Error(`There is no lock '${side}'.`);
-const prepare = new Map(Object.entries({ turns, crowd, held })).get(workload);
+const prepare = new Map(Object.entries({ turns, reads: turns, crowd, held })).get(workload);
 if (!prepare) throw new Error(`There is no workload '${workload}'.`);
-const { locks, close } = await connect();
-const serve = prepare({ locks, key, ttlMs: TTL_MS, callers: Number(callers), work: Number(work) });
+const { locks, get, close } = await connect();
+const command = workload === 'reads' ? get : undefined;
+const serve = prepare({ locks, key, ttlMs: TTL_MS, callers: Number(callers), command, work: Number(work) });
 
 for await (const line of createInterface({ input: process.stdin })) {
   console.log(JSON.stringify(await serve(Number(line))));
 }
 close();
 
-/** @returns {Promise<{ locks: Locks | Redlock, close: () => void }>} */
+/** @returns {Promise<{ locks: Locks | Redlock, get: () => Promise<unknown>, close: () => void }>} */
 async function connect() {
   if (name === 'node-redis' && side === 'ours') {
     const client = await createClient({ url: `redis://127.0.0.1:${port}` }).connect();
-    return { locks: new Locks(client), close: () => client.destroy() };
+    return { locks: new Locks(client), get: () => client.get('data'), close: () => client.destroy() };
   }
   const redis = new Redis(Number(port), '127.0.0.1');
   const locks = side === 'ours' ? new Locks(redis) : new Redlock([redis], { retryCount: -1 });
-  return { locks, close: () => redis.disconnect() };
+  return { locks, get: () => redis.get('data'), close: () => redis.disconnect() };
 }

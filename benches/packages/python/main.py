@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import selectors
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -48,15 +48,21 @@ class Task:
         return map(f"{self.key}:{{}}".format, itertools.count())
 
 
-def serve_turns(task: Task) -> None:
-    lock = partial(task.lock_of(task.client()), task.key)
+def serve_turns(task: Task, reads: bool = False) -> None:
+    client = task.client()
+    lock = partial(task.lock_of(client), task.key)
+    command = partial(client.get, "data") if reads else None
     if task.is_async:
         # The timeout of select has microseconds, and that of epoll only milliseconds.
         loop = asyncio.SelectorEventLoop(selectors.SelectSelector())
-        caller = partial(turns.take_turns_async, lock, task.work)
+        caller = partial(turns.take_turns_async, lock, command, task.work)
         loop.run_until_complete(rounds.serve_tasks(caller, task.callers, turns.report))
     else:
-        rounds.serve_threads(partial(turns.take_turns, lock, task.work), task.callers, turns.report)
+        rounds.serve_threads(partial(turns.take_turns, lock, command, task.work), task.callers, turns.report)
+
+
+def serve_reads(task: Task) -> None:
+    serve_turns(task, reads=True)
 
 
 def serve_crowd(task: Task) -> None:
@@ -80,7 +86,8 @@ def serve_held(task: Task) -> None:
 
 
 def main(name: str, side: str, port: str, key: str, callers: str, work: str, workload: str) -> None:
-    workloads = {"turns": serve_turns, "crowd": serve_crowd, "held": serve_held}
+    workloads: dict[str, Callable[[Task], None]]
+    workloads = {"turns": serve_turns, "reads": serve_reads, "crowd": serve_crowd, "held": serve_held}
     if workload not in workloads:
         sys.exit(f"There is no workload '{workload}'.")
     task = Task(name == "asyncio", name == "python-wait", side, int(port), key, int(callers), float(work))

@@ -7,13 +7,16 @@ from collections.abc import Callable
 from typing import Any
 
 Lock = Callable[[], Any]
+Command = Callable[[], Any] | None
 Turns = list[tuple[float, float, float]]
 
 
-def take_turns(lock: Lock, work: float, end: float) -> Turns:
+def take_turns(lock: Lock, command: Command, work: float, end: float) -> Turns:
     turns: Turns = []
     while (asked := time.monotonic()) < end:
         with lock():
+            if command:
+                command()
             began = time.monotonic()
             if work:
                 time.sleep(work)
@@ -21,10 +24,12 @@ def take_turns(lock: Lock, work: float, end: float) -> Turns:
     return turns
 
 
-async def take_turns_async(lock: Lock, work: float, end: float) -> Turns:
+async def take_turns_async(lock: Lock, command: Command, work: float, end: float) -> Turns:
     turns: Turns = []
     while (asked := time.monotonic()) < end:
         async with lock():
+            if command:
+                await command()
             began = time.monotonic()
             if work:
                 await asyncio.sleep(work)

@@ -60,7 +60,7 @@ struct Arguments {
 enum Topic {
     /// One busy lock, beside the peers
     Turns,
-    /// One free lock, beside the peers
+    /// One free lock, beside the peers: with empty holds, and with a command in each
     Free,
     /// 200 callers whose locks have different keys, beside the peers
     Crowd,

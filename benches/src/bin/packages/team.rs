@@ -11,6 +11,8 @@ pub struct Load {
     pub processes: u32,
     pub callers_each: u32,
     pub work: Duration,
+    /// `turns`, or `reads` for a command in each hold.
+    pub workload: &'static str,
 }
 
 /// The figures of one round.
@@ -42,8 +44,8 @@ impl Team {
     /// `worker` and `side` are the first arguments of the script benches/packages/worker.
     pub fn start(worker: &str, side: &str, load: Load) -> Result<Self> {
         let name = format!("{worker}:{side}:{}x{}", load.processes, load.callers_each);
-        let Load { port, processes, callers_each: callers, work } = load;
-        let task = Task { worker, side, port, key: &name, callers, work, workload: "turns" };
+        let Load { port, processes, callers_each: callers, work, workload } = load;
+        let task = Task { worker, side, port, key: &name, callers, work, workload };
         let workers = (0..processes).map(|_| Worker::start(&task)).collect::<Result<_>>()?;
         Ok(Self { name, workers })
     }

@@ -1,7 +1,7 @@
 //! The tables of one busy lock and one free lock, on loopback and on a network.
 
 use crate::Arguments;
-use crate::comparison::{BLOCK, Comparison, Figure, PEER};
+use crate::comparison::{BLOCK, Comparison, Figure, OURS, PEER};
 use crate::link::Link;
 use crate::package::Package;
 use crate::team::{Load, Round, Team};
@@ -35,24 +35,36 @@ impl Bench {
 
     /// Returns the package's row in the table of the free lock.
     fn measure_free(&mut self, package: &Package) -> Result<String> {
+        let empty = self.compare_free(package, "turns")?;
+        let reading = self.compare_free(package, "reads")?;
+        for side in [OURS, PEER] {
+            let commands: Figure<Round> = |round| round.commands_per_turn;
+            if (reading.median(side, commands) - empty.median(side, commands)).round() != 1.0 {
+                return Err(format!("{}: a hold must send one more command", package.worker).into());
+            }
+        }
+        let cells = [&empty, &reading].map(free_cells).join(" | ");
+        Ok(format!("| {} | {} | {cells} |", package.name, package.peer))
+    }
+
+    fn compare_free(
+        &mut self,
+        package: &Package,
+        workload: &'static str,
+    ) -> Result<Comparison<Round>> {
         let sides = [(package.worker, "ours"), (package.worker, "peer")];
-        let alone = Load { port: self.port, processes: 1, callers_each: 1, work: Duration::ZERO };
+        let alone =
+            Load { port: self.port, processes: 1, callers_each: 1, work: Duration::ZERO, workload };
         let warm_up = self.time.mul_f64(package.warm_up);
-        let free = self.compare("free", &mut start(&sides, alone, warm_up)?)?;
-        let time_us: Figure<Round> = |round| 1e6 / round.turns_per_second;
-        let cells = [
-            format!("{:.2}", free.ratio(PEER, time_us)),
-            format!("{:+.0}", free.gap(PEER, time_us)),
-            format!("{:.2}", free.ratio(PEER, |round| round.cpu_seconds_per_turn)),
-        ];
-        Ok(format!("| {} | {} | {} |", package.name, package.peer, cells.join(" | ")))
+        self.compare(&format!("free {workload}"), &mut start(&sides, alone, warm_up)?)
     }
 
     /// Returns the package's row in each of the two tables of the busy lock.
     fn measure(&mut self, package: &Package) -> Result<[String; 2]> {
         let sides = [(package.worker, "ours"), (package.worker, "peer"), ("rust", "block")];
-        let crowd = Load { port: self.port, processes: 1, callers_each: 16, work: WORK };
-        let spread = Load { port: self.link.port, processes: 4, callers_each: 4, work: WORK };
+        let crowd =
+            Load { port: self.port, processes: 1, callers_each: 16, work: WORK, workload: "turns" };
+        let spread = Load { port: self.link.port, processes: 4, callers_each: 4, ..crowd };
         let warm_up = self.time.mul_f64(package.warm_up);
 
         let loopback = self.compare("loopback", &mut start(&sides[..BLOCK], crowd, warm_up)?)?;
@@ -102,6 +114,17 @@ impl Bench {
     }
 }
 
+/// Returns the three cells of one workload in the table of the free lock.
+fn free_cells(free: &Comparison<Round>) -> String {
+    let time_us: Figure<Round> = |round| 1e6 / round.turns_per_second;
+    let cells = [
+        format!("{:.2}", free.ratio(PEER, time_us)),
+        format!("{:+.0}", free.gap(PEER, time_us)),
+        format!("{:.2}", free.ratio(PEER, |round| round.cpu_seconds_per_turn)),
+    ];
+    cells.join(" | ")
+}
+
 /// Starts a team for each worker and side, and warms it up.
 fn start(sides: &[(&str, &str)], load: Load, warm_up: Duration) -> Result<Vec<Team>> {
     let mut teams = Vec::new();
@@ -136,8 +159,8 @@ pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
 pub fn print_free(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
     let server = config(&arguments.server, &arguments.module)?.start();
     let mut bench = Bench::new(arguments, &server)?;
-    println!("| package | peer | ratio of time | gap, µs | ratio of client CPU time |");
-    println!("|---|---|---:|---:|---:|");
+    println!("| package | peer | empty: time | gap, µs | CPU | with a GET: time | gap, µs | CPU |");
+    println!("|---|---|---:|---:|---:|---:|---:|---:|");
     for package in packages {
         println!("{}", bench.measure_free(package)?);
     }

@@ -3,7 +3,7 @@
 
 use crate::{Arguments, HELD, TTL_MS, processor_time, start};
 use redis_lock_bench::requests::{Form, native_release, set_nx};
-use redis_lock_bench::{Command, Connect, Connection, PIPELINE, Result, median, parts};
+use redis_lock_bench::{Command, Connect, Connection, OWNER, PIPELINE, Result, median, parts};
 use redis_lock_testkit::Server;
 
 /// The number of parts of a round. Each part measures all ways.
@@ -12,6 +12,10 @@ const KEYS_IN_TURN: u64 = 8 * PIPELINE;
 const SINGLE_KEYS_IN_TURN: u64 = 2 * PIPELINE;
 /// With an eighth of a million keys, the server's hash tables are as full as with a million keys.
 const KEYS_IN_MEMORY: u64 = 125_000;
+/// A template for owner names of 51 bytes, as a package builds them in a pod of Kubernetes.
+const OWNER_IN_POD: &str = "checkout-7d9c5b8f6d-x2k4q:1:worker:7c1e#";
+/// A template for keys of 47 bytes, which contain a UUID.
+const LONG_KEY: &str = "lock:order:9b1deb4d-3b7d-4bad-9bdd-#";
 
 /// A way to take and release a lock.
 struct Way {
@@ -45,6 +49,15 @@ fn ways(native_release: &str) -> [Way; 3] {
         way(&plain.acquire(TTL_MS), ":", &plain.release()),
         way(&packages.acquire(TTL_MS), ":", &packages.release()),
     ]
+}
+
+/// Returns the requests of the same ways, with the names of a service in a pod. The native lock
+/// keeps its UUID, because that is what its users store.
+fn acquires_in_pod() -> [Command; 3] {
+    let command =
+        |template: String, reply| Command::new(&template.replace("lock:#", LONG_KEY), reply);
+    let ours = |form: Form| command(form.acquire(TTL_MS).replace(OWNER, OWNER_IN_POD), ":");
+    [command(set_nx(TTL_MS), "+OK"), ours(Form::Plain), ours(Form::Packages)]
 }
 
 pub fn print(arguments: &Arguments) -> Result<()> {
@@ -88,10 +101,12 @@ fn measure(program: &str, arguments: &Arguments) -> Result<Vec<String>> {
         let round = |_| nanoseconds(&start()?, &ways, Way::run, KEYS_IN_TURN);
         (0..arguments.rounds).map(round).collect()
     })?;
-    add("memory of a held lock", " B", &|| {
-        let bytes = |way: &Way| Ok(bytes_per_lock(&start()?, &way.acquire)? as f64);
-        Ok(vec![ways.iter().map(bytes).collect::<Result<_>>()?])
-    })?;
+    let memory = |acquires: [&Command; 3]| {
+        let bytes = |acquire| Ok(bytes_per_lock(&start()?, acquire)? as f64);
+        Ok(vec![acquires.into_iter().map(bytes).collect::<Result<_>>()?])
+    };
+    add("memory of a held lock", " B", &|| memory(ways.each_ref().map(|way| &way.acquire)))?;
+    add("memory, with the names of a pod", " B", &|| memory(acquires_in_pod().each_ref()))?;
     Ok(rows)
 }
 

@@ -9,7 +9,7 @@ mod turns;
 
 use clap::{Parser, ValueEnum};
 use redis_lock_bench::Result;
-use redis_lock_client::Client;
+use redis_lock_client::{Client, redis};
 use rslock::LockManager;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -40,6 +40,7 @@ enum Side {
 #[derive(Clone, Copy, ValueEnum)]
 enum Workload {
     Turns,
+    Reads,
     Crowd,
     Held,
 }
@@ -55,10 +56,18 @@ fn main() -> Result<()> {
     let runtime = Runtime::new()?;
     let _context = runtime.enter();
     let address = format!("redis://127.0.0.1:{}/", arguments.port);
-    let clients =
-        Clients { ours: Client::open(address.as_str())?, peer: LockManager::new(vec![address]) };
+    let clients = Clients {
+        ours: Client::open(address.as_str())?,
+        peer: LockManager::new(vec![address.clone()]),
+    };
     match (arguments.workload, arguments.side) {
-        (Workload::Turns, _) => turns::serve(&runtime, &clients, &arguments),
+        (Workload::Turns, _) => turns::serve(&runtime, &clients, None, &arguments),
+        (Workload::Reads, Side::Block) => Err("bare BLOCK sends no other command".into()),
+        (Workload::Reads, _) => {
+            let library = redis::Client::open(address)?;
+            let reader = runtime.block_on(library.get_multiplexed_async_connection())?;
+            turns::serve(&runtime, &clients, Some(reader), &arguments)
+        }
         (Workload::Crowd, _) => crowd::serve(&runtime, &clients, &arguments),
         (Workload::Held, Side::Ours) => held::serve(&runtime, &clients.ours, &arguments.key),
         (Workload::Held, _) => Err("only the package keeps locks".into()),

@@ -3,6 +3,7 @@
 use crate::{Arguments, Clients, Side, TTL};
 use redis_lock_bench::{Connection, Result};
 use redis_lock_client::Client;
+use redis_lock_client::redis::{aio::MultiplexedConnection, cmd};
 use rslock::LockManager;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
@@ -12,16 +13,25 @@ use tokio::task::{JoinSet, spawn_blocking};
 /// The times at which a caller asked, began and ended.
 type Turn = [f64; 3];
 
-pub fn serve(runtime: &Runtime, clients: &Clients, arguments: &Arguments) -> Result<()> {
+/// The connection on which each hold sends a GET, if the workload has one.
+type Reader = Option<MultiplexedConnection>;
+
+pub fn serve(
+    runtime: &Runtime,
+    clients: &Clients,
+    reader: Reader,
+    arguments: &Arguments,
+) -> Result<()> {
     let Clients { ours, peer } = clients;
     for line in std::io::stdin().lines() {
         let end = now() + line?.parse::<f64>()?;
         let mut callers = JoinSet::new();
         for caller in 0..arguments.callers {
             let arguments = arguments.clone();
+            let reader = reader.clone();
             match arguments.side {
-                Side::Ours => callers.spawn(with_package(ours.clone(), arguments, end)),
-                Side::Peer => callers.spawn(with_peer(peer.clone(), arguments, end)),
+                Side::Ours => callers.spawn(with_package(ours.clone(), reader, arguments, end)),
+                Side::Peer => callers.spawn(with_peer(peer.clone(), reader, arguments, end)),
                 Side::Block => callers.spawn_blocking(move || with_block(caller, &arguments, end)),
             };
         }
@@ -31,21 +41,31 @@ pub fn serve(runtime: &Runtime, clients: &Clients, arguments: &Arguments) -> Res
     Ok(())
 }
 
-async fn with_package(client: Client, arguments: Arguments, end: f64) -> Result<Vec<Turn>> {
+async fn with_package(
+    client: Client,
+    mut reader: Reader,
+    arguments: Arguments,
+    end: f64,
+) -> Result<Vec<Turn>> {
     let mut turns = Vec::new();
     while let Some(asked) = now_before(end) {
         let guard = client.lock(&arguments.key).ttl(TTL).acquire().await?;
-        turns.push(work(asked, arguments.work).await?);
+        turns.push(work(asked, &mut reader, arguments.work).await?);
         guard.release().await?;
     }
     Ok(turns)
 }
 
-async fn with_peer(manager: LockManager, arguments: Arguments, end: f64) -> Result<Vec<Turn>> {
+async fn with_peer(
+    manager: LockManager,
+    mut reader: Reader,
+    arguments: Arguments,
+    end: f64,
+) -> Result<Vec<Turn>> {
     let mut turns = Vec::new();
     while let Some(asked) = now_before(end) {
         let guard = manager.acquire(arguments.key.as_bytes(), TTL).await?;
-        turns.push(work(asked, arguments.work).await?);
+        turns.push(work(asked, &mut reader, arguments.work).await?);
         guard.release().await;
     }
     Ok(turns)
@@ -67,7 +87,10 @@ fn with_block(caller: u32, arguments: &Arguments, end: f64) -> Result<Vec<Turn>>
     Ok(turns)
 }
 
-async fn work(asked: f64, seconds: f64) -> Result<Turn> {
+async fn work(asked: f64, reader: &mut Reader, seconds: f64) -> Result<Turn> {
+    if let Some(connection) = reader {
+        cmd("GET").arg("data").exec_async(connection).await?;
+    }
     let began = now();
     if seconds > 0.0 {
         // Unlike a timer of tokio, a thread's sleep is exact.
