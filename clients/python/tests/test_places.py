@@ -400,6 +400,38 @@ def test_a_lock_does_not_use_a_lazy_proxy(server: Server) -> None:
             assert server.call("EXISTS", "k")
 
 
+def test_a_lock_needs_no_pool_of_the_client(server: Server) -> None:
+    class ByRequest(redis.Redis):
+        connection_pool = property(lambda _: pools[0], lambda *_: None)
+
+        def __del__(self) -> None:
+            pass
+
+    pools = [redis.ConnectionPool(host=HOST, port=server.port)]
+    plain: Any = redis.Redis(connection_pool=pools[0])
+    with closing(Locks(ByRequest(connection_pool=pools[0]))) as by_request, closing(Locks(plain)) as locks:
+        pools.clear()
+        plain.connection_pool = None
+        by_request.acquire("k").release()
+        locks.acquire("k").release()
+
+
+def test_a_discover_master_that_caches(setup: Single) -> None:
+    class Caching(redis.Sentinel):
+        known: Any = None
+
+        def discover_master(self, service_name: str) -> Any:
+            self.known = self.known or super().discover_master(service_name)
+            return self.known
+
+    sentinel, new = sentinel_of(setup, setup.server), setup.start()
+    with closing(Locks(Caching([(HOST, sentinel.port)]).master_for("main"))) as locks:
+        locks.acquire("k").release()
+        sentinel.call("SENTINEL", "REMOVE", "main")
+        sentinel.call("SENTINEL", "MONITOR", "main", HOST, new.port, 2)
+        await_lookup(locks, (HOST, new.port))
+
+
 def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFixture, monkeypatch: Any) -> None:
     """Only Redis Enterprise sends MOVING, so the test calls the library's handler."""
 

@@ -34,10 +34,12 @@ class Detours:
 
     def warn_of_move(self) -> None:
         """A program can replace the pool, or change its settings. The package's open connections do not follow."""
-        if self._client is None:
+        # A property can fail outside a request, and a stand-in for a pool may have no settings.
+        pool = getattr(self._client, "__dict__", {}).get("connection_pool")
+        if not isinstance(getattr(pool, "connection_kwargs", None), dict):
             return
         self._first_place = self._first_place or _place_of(self._pool)
-        place = _place_of(self._client.connection_pool)
+        place = _place_of(pool)
         if place and self._first_place and place != self._first_place:
             _warn_once(MOVED)
 
