@@ -53,7 +53,7 @@ class PageGroup:
     def type_in(self, commands: str) -> str:
         """Runs commands that must print no error, and returns their output."""
         done = self.site.shell(f"export REDISCLI_AUTH={PASSWORD}\n{self.localize(commands)}")
-        assert done.stderr == ""
+        assert done.stderr == "", done
         assert not re.search("^(ERR|NOAUTH)", done.stdout, re.MULTILINE), done.stdout
         return done.stdout
 

@@ -102,3 +102,10 @@ def test_a_server_that_keeps_the_module_keeps_its_file(site: Site) -> None:
 def test_a_start_that_fails_ends_the_wait(site: Site, step: str) -> None:
     site.server.kill()
     Terminal(site, site.server).paste(START, step).expect_stop_at(step)
+
+
+def test_the_wait_allows_for_a_server_that_listens_late(site: Site) -> None:
+    """A service can report its start before its server accepts connections. Here, the first pause starts the server."""
+    site.server.kill()
+    late_start = ["sudo() { :; }", "sleep() { systemctl start redis-server; }"]
+    assert "redislock" in Terminal(site, site.server, *late_start).paste(START).expect_success()

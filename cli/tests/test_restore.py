@@ -104,6 +104,14 @@ def test_a_server_with_other_names_is_not_stopped(site: Site, setting: str) -> N
     terminal.expect_no_change()
 
 
+def test_a_server_without_config_gets_its_backup(site: Site) -> None:
+    terminal = BackedUp(site)
+    terminal.options = ["--rename-command", "CONFIG", "secret"]
+    assert terminal.serve("restart", "redis-server") == 0
+    terminal.paste(RESTORE).expect_success()
+    assert terminal.data_after_a_crash() == "backed up"
+
+
 def test_a_stopped_server_with_a_broken_manifest_starts_without_its_old_aof(site: Site) -> None:
     terminal = BackedUp(site)
     server = terminal.server
