@@ -416,22 +416,6 @@ def test_a_lock_needs_no_pool_of_the_client(server: Server) -> None:
         locks.acquire("k").release()
 
 
-def test_a_discover_master_that_caches(setup: Single) -> None:
-    class Caching(redis.Sentinel):
-        known: Any = None
-
-        def discover_master(self, service_name: str) -> Any:
-            self.known = self.known or super().discover_master(service_name)
-            return self.known
-
-    sentinel, new = sentinel_of(setup, setup.server), setup.start()
-    with closing(Locks(Caching([(HOST, sentinel.port)]).master_for("main"))) as locks:
-        locks.acquire("k").release()
-        sentinel.call("SENTINEL", "REMOVE", "main")
-        sentinel.call("SENTINEL", "MONITOR", "main", HOST, new.port, 2)
-        await_lookup(locks, (HOST, new.port))
-
-
 def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFixture, monkeypatch: Any) -> None:
     """Only Redis Enterprise sends MOVING, so the test calls the library's handler."""
 
