@@ -35,6 +35,8 @@ def make_report(account):
     client.rpush("begun", os.getpid())
     if client.getdel("raises"):
         raise OSError("the database is down")
+    if client.getdel("raises for a retry"):
+        raise redis.ConnectionError("the cache is down")
     for _ in range(6000):
         if not client.exists("pause"):
             break
@@ -175,8 +177,8 @@ def test_the_next_request_replaces_a_job_that_has_raised(shop: Shop, server: Ser
 
 
 def test_a_job_that_is_retried_keeps_its_ticket(shop: Shop, server: Server) -> None:
+    server.call("SET", "raises for a retry", 1)
     assert shop.request()
-    shop.refusals.begin(SENTENCES["UNBLOCKED"], 1)
     with shop.worker():
         shop.await_ends(1)
     assert (server.call("LLEN", "begun"), shop.count_reports()) == (2, 1)
