@@ -68,10 +68,16 @@ fn the_readme_has_the_measured_costs_of_a_free_lock() {
     assert_said(&format!("| {:.2} times the CPU time", ratio("no pipeline")));
     assert_said(&format!("({:.2} in a pipeline)", ratio("in a pipeline")));
     assert_said(&format!(", {:.1} times the memory", ratio("memory")));
+    assert_said(&format!("({:.1} in a container)", ratio("names of a pod")));
 
     let packages = Table::under("A free lock");
-    let (_, worst_ratio) = packages.range("ratio of time", OURS);
-    let (_, worst_gap_us) = packages.range("gap, µs", OURS);
+    let worst = |column: &str| {
+        let (_, when_empty) = packages.range(column, OURS);
+        let (_, with_a_get) = packages.range(&format!("with a GET: {column}"), OURS);
+        when_empty.max(with_a_get)
+    };
+    let worst_ratio = worst("ratio of time");
+    let worst_gap_us = worst("gap, µs");
     assert_said(&format!("up to {worst_ratio:.1} times as long"));
     assert_said(&format!("or {worst_gap_us} µs more"));
 }
@@ -80,9 +86,9 @@ fn the_readme_has_the_measured_costs_of_a_free_lock() {
 fn the_readme_has_the_measured_ratios_of_crowds() {
     let crowd = Table::under("Callers on different keys");
     let ratio = |row| crowd.figure(row, "ratio");
-    assert_said(&format!("redlock | {:.2} times", ratio("Node 24, ioredis")));
+    assert_said(&format!("redlock | {:.2} times", ratio("TypeScript, ioredis")));
     assert_said(&format!("rueidislock | {:.2} times", ratio("| Go | rueidislock")));
-    assert_said(&format!("{:.2} with [a pipeliner]", ratio("AutoPipeliner")));
+    assert_said(&format!("{:.2} with [a larger `PoolSize`]", ratio("PoolSize")));
 
     let page = read("benches/RESULTS.md");
     let (_, rest) = page.split_once("Node 20 with ioredis has a ratio of ").expect("a sentence");
@@ -114,7 +120,7 @@ fn the_path_of_a_reader_is_short() {
         let words: usize = path.iter().map(|page| read(page).split_whitespace().count()).sum();
         assert!(
             words <= MAX_WORDS,
-            "{path:?} have {words} words: move details to clients/LIMITS.md, and drop no warning"
+            "{path:?} have {words} words: apply CONTRIBUTING's rule for limits, and drop no warning"
         );
     }
 }
