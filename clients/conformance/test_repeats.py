@@ -113,7 +113,7 @@ def test_repeats_end_in_time_and_without_a_flood(scene: Scene, outage: str) -> N
     crowd.expect("done", *calls)
     ends = [call.times["done"] - start for call in calls]
     if IS_PIPELINER and outage == "no server":
-        # Each try of the pipeliner counts as a break. So a read that gets many turns ends early, as LIMITS says.
+        # Each try of the pipeliner counts as a break. So a read that gets many turns ends early.
         ends = sorted(ends)[HOLDERS // 2 :]
     assert all(MAX_REPEAT_TIME_S - 3 < end < MAX_REPEAT_TIME_S + 4 for end in ends), ends
     assert proxy.accepted - accepted < HOLDERS + OPENINGS_A_SECOND * MAX_REPEAT_TIME_S

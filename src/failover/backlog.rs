@@ -4,8 +4,8 @@
 //! the replication backlog has its beginning. A takeover sends every hold, and some ten thousand holds
 //! fill the default backlog before the replicas have reconnected.
 //!
-//! So a takeover pauses. That helps only if the replicas reconnect within two seconds. The writes of
-//! that time must fit into a third of the backlog, which needs at least 1 MB.
+//! So a takeover pauses. That helps only if the replicas reconnect within two seconds. The backlog
+//! must hold at least 1 MB, and the writes during the pause must fill at most a third of it.
 
 use crate::server::Context;
 use crate::server::global::Global;
