@@ -93,3 +93,10 @@ s/sleep(10)\.then(() => open\.size)/sleep(10).then(() => new Promise(setImmediat
 s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.items() >= expected.items()/
 
 :0.8.0
+
+# TIMING: This test of Java needs an extension that races with a release, but the release can come first in each turn.
+# Every other turn now waits until the extension has begun.
+/void aReleaseThatRacesWithAnExtensionIsNoLoss/,/^    }/ {
+/loop\.run(lease::wake);/a\
+            if (turn % 2 == 0) java.util.concurrent.CompletableFuture.runAsync(() -> {}, lease.request.router.loop::run).join();
+}

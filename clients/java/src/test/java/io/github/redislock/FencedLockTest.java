@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
@@ -155,7 +156,9 @@ class FencedLockTest extends Scene {
         for (int turn = 0; turn < 1000; turn++) {
             lock.lock();
             Lease lease = lock.hold().lease;
-            lease.request.router.loop.run(lease::wake);
+            var woken = CompletableFuture.runAsync(lease::wake, lease.request.router.loop::run);
+            // Without this wait, the release can come first in each turn, and then no extension is sent.
+            if (turn % 2 == 0) woken.join();
             lock.unlock();
         }
         assertTrue(server.calls("lock.extend") > 0);
