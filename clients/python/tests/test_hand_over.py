@@ -6,6 +6,7 @@ import os
 import runpy
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, closing
@@ -31,12 +32,18 @@ app.conf.broker_transport_options = {"visibility_timeout": 1 if TTL < 30 else 36
 app.Task.retry_backoff_max = 1
 locks = redislock.Locks(redis.from_url("redis://PROXY"), ttl=TTL)
 
+ERRORS = {
+    "for good": lambda: OSError("the database is down"),
+    "redis": lambda: redis.ConnectionError("the cache is down"),
+    "lost": lambda: redislock.LockLost("the lock is lost"),
+    "retry": lambda: write_report.retry(countdown=0.1),
+    "reject": lambda: celery.exceptions.Reject("later", requeue=True),
+}
+
 def make_report(account):
     client.rpush("begun", os.getpid())
-    if client.getdel("raises"):
-        raise OSError("the database is down")
-    if client.getdel("raises for a retry"):
-        raise redis.ConnectionError("the cache is down")
+    if error := client.getdel("raises"):
+        raise ERRORS[error.decode()]()
     for _ in range(6000):
         if not client.exists("pause"):
             break
@@ -47,6 +54,10 @@ def make_report(account):
 @signals.task_success.connect
 def count_job(**_):
     client.incr("ended")
+
+@signals.task_failure.connect
+def store_error(exception, **_):
+    client.set("error", str(exception))
 """
 LOCK = "report:{7}"
 TICKET = "report:{7}:ticket"
@@ -168,7 +179,7 @@ def expect_one_report_for_the_next_request(shop: Shop, ended_jobs: int) -> None:
 
 
 def test_the_next_request_replaces_a_job_that_has_raised(shop: Shop, server: Server) -> None:
-    server.call("SET", "raises", 1)
+    server.call("SET", "raises", "for good")
     assert shop.request()
     with shop.worker():
         shop.await_ends(1)
@@ -176,19 +187,50 @@ def test_the_next_request_replaces_a_job_that_has_raised(shop: Shop, server: Ser
     assert server.call("LLEN", "begun") == 2
 
 
-def test_a_job_that_is_retried_keeps_its_ticket(shop: Shop, server: Server) -> None:
-    server.call("SET", "raises for a retry", 1)
+def test_an_unconfirmed_deletion_does_not_hide_the_error_of_the_job(shop: Shop, server: Server) -> None:
+    server.call("SET", "raises", "for good")
+    assert shop.request()
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", 1)
+    with shop.worker():
+        eventually("the job fails", lambda: server.call("EXISTS", "error"))
+    assert (server.call("GET", "error"), shop.proxy.replies_to_lose) == ("the database is down", 0)
+
+
+@pytest.mark.parametrize("error", ["redis", "lost", "retry", "reject"])
+def test_a_job_that_is_retried_keeps_its_ticket(shop: Shop, server: Server, error: str) -> None:
+    server.call("SET", "raises", error)
     assert shop.request()
     with shop.worker():
         shop.await_ends(1)
     assert (server.call("LLEN", "begun"), shop.count_reports()) == (2, 1)
 
 
-def test_the_next_request_replaces_a_job_that_has_not_reached_the_broker(shop: Shop, server: Server) -> None:
+@pytest.mark.parametrize("lost_replies", [0, 1])
+def test_the_next_request_replaces_a_job_that_has_not_reached_the_broker(shop: Shop, lost_replies: int) -> None:
+    shop.proxy.lose_replies(rb"LOCK\.COMMIT", lost_replies)
     shop.broker.kill()
     with pytest.raises(shop.names["write_report"].OperationalError):
         shop.request()
     assert shop.broker.start()
+    with shop.worker():
+        expect_one_report_for_the_next_request(shop, ended_jobs=0)
+
+
+def test_an_outage_of_broker_and_locks_raises_the_error_of_the_broker(shop: Shop, server: Server) -> None:
+    assert shop.names["reserve"](LOCK, "a ticket", wait=0)
+    shop.broker.kill()
+    server.kill()
+    start = time.monotonic()
+    with pytest.raises(shop.names["write_report"].OperationalError):
+        shop.names["enqueue"](7, "a ticket")
+    assert time.monotonic() - start < 30, "the request does not wait for a failover"
+
+
+def test_a_ticket_without_a_job_can_be_deleted_by_hand(shop: Shop, server: Server) -> None:
+    assert shop.names["reserve"](LOCK, "a ticket", wait=0)
+    shop.await_free_lock()
+    assert not shop.request()
+    server.call("DEL", TICKET)
     with shop.worker():
         expect_one_report_for_the_next_request(shop, ended_jobs=0)
 
