@@ -13,6 +13,8 @@ import { eventually, LONG, type Program, type Scene, type Server, suite } from '
 
 const HAS_IPV6 = Object.values(networkInterfaces()).flat().some((it) => it?.address === '::1');
 const CLUSTER = ['cluster-enabled yes', 'cluster-port {port2}', `cluster-announce-ip ${host}`];
+// A busy machine can miss the default of 1 s. ioredis then tries again, but prints an error.
+const PATIENT_SLOTS = `slotsRefreshTimeout: ${LONG}`;
 const IMPORTS = {
   'ioredis': `import { AbstractConnector, Cluster, Command, Redis, SentinelConnector } from 'ioredis';`,
   'node-redis': `import { createClient, createCluster, createMultiDbCluster, createSentinel } from 'redis';`,
@@ -177,7 +179,7 @@ suite('the place of the commands', {
     const decoy = await scene.server();
     const real = await cluster(scene, `cluster-announce-port ${decoy.port}`);
     await follows(scene, choose(scene, {
-      'ioredis': `new Cluster([${at(real)}], { natMap: ${mapOf(decoy, real)}, redisOptions: { keyPrefix: 'app:' } })`,
+      'ioredis': `new Cluster([${at(real)}], { ${PATIENT_SLOTS}, natMap: ${mapOf(decoy, real)}, redisOptions: { keyPrefix: 'app:' } })`,
       'node-redis': `createCluster({ rootNodes: [{ socket: ${at(real)} }], nodeAddressMap: ${mapOf(decoy, real)}, defaults: { keyPrefix: 'app:' } })`,
     }), { real, decoy, prefix: scene.library === 'ioredis' ? 'app:' : '' });
   },
@@ -300,6 +302,7 @@ suite('the place of the commands with ioredis', {
   async 'a cluster with resolveSrv and dnsLookup'(scene) {
     const real = await cluster(scene);
     await follows(scene, `new Cluster(['service.invalid'], {
+      ${PATIENT_SLOTS},
       useSRVRecords: true,
       resolveSrv: (name, done) => done(null, [{ name: 'node.invalid', port: ${real.port}, priority: 1, weight: 1 }]),
       dnsLookup: (name, done) => done(null, '${host}'),
