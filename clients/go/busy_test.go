@@ -216,7 +216,8 @@ func TestSlowGrantsDoNotProlongADeadline(t *testing.T) {
 	check(t, locks.Do(t.Context(), "key", nothing))
 	// The last request takes 900 ms. Only a grace from the slow grant would let its reply arrive.
 	lock(t, t.Context(), locks.Mutex("key"))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	// A call that begins after its deadline sends nothing, so the deadline leaves time for a busy machine.
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := locks.Do(ctx, "key", nothing); !strings.Contains(err.Error(), "does not answer") {
 		t.Fatal("the call has awaited a reply after its deadline:", err)

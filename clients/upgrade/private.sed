@@ -100,3 +100,6 @@ s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.it
 /loop\.run(lease::wake);/a\
             if (turn % 2 == 0) java.util.concurrent.CompletableFuture.runAsync(() -> {}, lease.request.router.loop::run).join();
 }
+
+# TIMING: This test of Go needs its call to begin before a deadline of 1 ms. The deadline is now 200 ms.
+/^func TestSlowGrantsDoNotProlongADeadline/,/^}/ s/(t\.Context(), time\.Millisecond)/(t.Context(), 200*time.Millisecond)/
