@@ -4,6 +4,8 @@ import re
 import signal
 import socket
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 from doctor_report import faults
@@ -21,6 +23,14 @@ def start_beside_lag(group: Group) -> Process:
     program = group.start_failover()
     group.await_pause()
     return program
+
+
+@contextmanager
+def hiding_promotion(group: Group) -> Iterator[None]:
+    """Keeps the sentinel from noticing a promotion. Its next INFO can come within milliseconds, before a test acts."""
+    group.sentinel.call("SENTINEL", "SET", "main", "rename-command", "INFO", "WRONG")
+    yield
+    group.sentinel.call("SENTINEL", "SET", "main", "rename-command", "INFO", "INFO")
 
 
 def expect_former_state(group: Group) -> None:
@@ -115,9 +125,10 @@ def test_going_back_drops_the_news_that_the_pause_has_held_back(site: Site) -> N
 
 def test_it_names_the_cure_for_a_promoted_replica_that_is_frozen(site: Site) -> None:
     group = Group(site)
-    program = group.start_failover()
-    promoted = group.await_promotion()
-    promoted.freeze()
+    with hiding_promotion(group):
+        program = group.start_failover()
+        promoted = group.await_promotion()
+        promoted.freeze()
     [cure] = re.findall(rf":{promoted.port}: .* run (REPLICAOF .*) there", program.read())
     promoted.thaw()
     promoted.call(*cure.split())
@@ -197,9 +208,10 @@ def test_after_kill_9_the_pause_ends_and_doctor_finds_the_period(site: Site) -> 
 
 def test_it_reports_a_write_that_has_passed_the_pause(site: Site) -> None:
     group = Group(site)
-    program = group.start_failover()
-    group.await_promotion()
-    program.process.send_signal(signal.SIGSTOP)
+    with hiding_promotion(group):
+        program = group.start_failover()
+        group.await_promotion()
+        program.process.send_signal(signal.SIGSTOP)
     group.old.call("CLIENT", "UNPAUSE")
     group.old.call("SET", "lost", 1)
     program.process.send_signal(signal.SIGCONT)
@@ -210,9 +222,10 @@ def test_it_reports_a_write_that_has_passed_the_pause(site: Site) -> None:
 
 def test_an_old_master_that_refuses_to_follow_stays_paused(site: Site) -> None:
     group = Group(site)
-    program = group.start_failover()
-    group.await_promotion()
-    group.old.call("ACL", "SETUSER", "default", "-replicaof")
+    with hiding_promotion(group):
+        program = group.start_failover()
+        group.await_promotion()
+        group.old.call("ACL", "SETUSER", "default", "-replicaof")
     assert "'replicaof'" in program.read()
     assert program.wait() == 69
     assert calls(group.old, "client|unpause") == 0
@@ -221,9 +234,10 @@ def test_an_old_master_that_refuses_to_follow_stays_paused(site: Site) -> None:
 def test_the_master_dies_after_the_promotion(site: Site) -> None:
     group = Group(site)
     with keeping_writes(group):
-        program = group.start_failover()
-        new = group.await_promotion()
-        group.old.kill()
+        with hiding_promotion(group):
+            program = group.start_failover()
+            new = group.await_promotion()
+            group.old.kill()
         assert program.wait() == 69
     eventually("the other replica follows", lambda: new.client.info()["connected_slaves"] == 1)
     assert group.expect_one_master() is new
