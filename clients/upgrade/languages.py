@@ -130,11 +130,13 @@ def rust_options(job: Job) -> list[str]:
     """
     build = "scripts/cargo-on redis-lock-client build -q --example worker"
     job.run(ROOT, "sh", "-c", f'{build} --message-format json-render-diagnostics >"$0"', job.folder / "build.json")
-    options = ["--edition=2024", f"--out-dir={job.folder}", f"-L{job.folder}", f"-Ldependency={ROOT}/target/debug/deps"]
+    options = ["--edition=2024", f"--out-dir={job.folder}", f"-L{job.folder}"]
     for message in map(json.loads, (job.folder / "build.json").read_text().splitlines()):
         name = message.get("target", {}).get("name")
-        if name in {"fastrand", "log", "redis", "redis_lock_client", "tempfile", "tokio"}:
-            options.append(f"--extern={name}={message['filenames'][0]}")
+        for file in map(Path, message.get("filenames", [])):
+            options.append(f"-Ldependency={file.parent}")
+            if name in {"fastrand", "log", "redis", "redis_lock_client", "tempfile", "tokio"}:
+                options.append(f"--extern={name}={file}")
     return options
 
 
