@@ -186,7 +186,7 @@ def count_through_a_crash(site: Site, fault: Rewrite | None = None) -> int:
             try:
                 hold("page:{7}", partial(count, f"page:{{7}}:job-{number}"))
                 return
-            except (redis.RedisError, RuntimeError):
+            except redis.RedisError, RuntimeError:
                 time.sleep(0.05)
 
     with ThreadPoolExecutor(8) as workers:

@@ -81,7 +81,7 @@ SILENT = Server(delay=math.inf)
 
 
 class Stage:
-    def __init__(self, puppet: "subprocess.Popen[str]") -> None:
+    def __init__(self, puppet: subprocess.Popen[str]) -> None:
         assert puppet.stdin
         assert puppet.stdout
         self._input = puppet.stdin
