@@ -4,7 +4,7 @@
 #   docker build -t redis-lock --build-arg REDIS=8.8-alpine .
 ARG REDIS=8.8-trixie
 # A module from Debian 12 also loads on the older images, and in Bitnami's.
-ARG RUST=1.95-slim-bookworm
+ARG RUST=1.100-slim-bookworm
 
 # The module must fit the C library of this image. A module for musl also needs a server with musl for its profile.
 FROM redis:${REDIS} AS server

@@ -36,10 +36,10 @@ pub const COUNT: Arg = Arg::option(c"COUNT", c"count", ArgKind::Integer).shown_a
 
 const MAX_OPTION: usize = 16;
 /// The name of an option in upper case.
-type OptionName = SmallVec<[u8; MAX_OPTION]>;
+type OptionName = SmallVec<u8, MAX_OPTION>;
 
 /// The commands of LOCK.COMMIT. Each has its name, and then its arguments.
-pub type Commands<'call> = SmallVec<[&'call [Name<'call>]; 4]>;
+pub type Commands<'call> = SmallVec<&'call [Name<'call>], 4>;
 
 /// The channel of NOTIFY, as a server string and as bytes for the engine. Keeping both forms saves
 /// calls to the server.
@@ -55,7 +55,7 @@ pub struct Arguments<'call> {
     all: &'call [Name<'call>],
     next: usize,
     /// The options that [`Arguments::new_option`] has returned, as the client wrote them.
-    options: SmallVec<[&'call [u8]; 4]>,
+    options: SmallVec<&'call [u8], 4>,
 }
 
 impl<'call> Arguments<'call> {
@@ -111,7 +111,9 @@ impl<'call> Arguments<'call> {
         upper[..option.len()].copy_from_slice(option);
         // A fixed length lets the processor convert all letters at once.
         upper.make_ascii_uppercase();
-        Ok(OptionName::from_buf_and_len(upper, option.len()))
+        let mut name = OptionName::from(upper);
+        name.truncate(option.len());
+        Ok(name)
     }
 
     fn has(&self, option: &[u8]) -> bool {

@@ -145,7 +145,7 @@ fn inspect<'call>(
         if keys.iter().any(|key| key.bytes() == lock.bytes()) {
             return Err(Error::CommitKey(number));
         }
-        footprint.keys.extend_from_slice(&keys);
+        footprint.keys.extend(&keys);
         footprint.has_write |= access == Access::Write;
         keys.push(lock);
         if !dispatch::have_one_slot(&keys) {

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 #[derive(Default)]
 pub struct Target<'call> {
     /// The name of each key, and the lock that is stored under it.
-    pub keys: SmallVec<[KeyRef<'call>; 1]>,
+    pub keys: SmallVec<KeyRef<'call>, 1>,
     /// The open key, if the command has only one key.
     only: Option<(Name<'call>, Key<'call>)>,
 }

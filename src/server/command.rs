@@ -348,11 +348,11 @@ unsafe extern "C" fn called<F: Fn(Context<'_>, &[Name<'_>]) -> Reply + Copy>(
     argv: *mut *mut raw::RedisModuleString,
     argc: c_int,
 ) -> c_int {
-    let args: SmallVec<[Name<'_>; 8]>;
+    let args: SmallVec<Name<'_>, 8>;
     // SAFETY: the server keeps `ctx` and the `argc` strings valid until this function returns.
     // `Handler::new` received a value of `F`. `args` is a copy, so only `request` refers to `argv`.
     let (ctx, request, handler) = unsafe {
-        args = SmallVec::from_slice(Name::all_from_raw(argv, argc));
+        args = SmallVec::from(Name::all_from_raw(argv, argc));
         (Context::from_raw(ctx), Request::new(argv, argc), function::<F>())
     };
     let Some(ctx) = ctx.map(|ctx| ctx.with_request(&request)) else { return OK };

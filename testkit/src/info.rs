@@ -6,7 +6,7 @@ use redis::Value;
 /// Returns a field of a map. In RESP2, a map is a flat list of names and values.
 pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
     let Value::Array(parts) = map else { panic!("not a map: {map:?}") };
-    let mut pairs = parts.chunks_exact(2);
+    let mut pairs = parts.as_chunks::<2>().0.iter();
     let found = pairs.find(|pair| pair[0] == Value::BulkString(name.into()));
     &found.unwrap_or_else(|| panic!("no field {name}: {map:?}"))[1]
 }

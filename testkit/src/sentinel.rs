@@ -71,6 +71,6 @@ pub fn fact_of(client: &mut Client, name: &str) -> Option<String> {
         redis::Value::BulkString(text) => String::from_utf8(text.clone()).ok(),
         _ => None,
     };
-    let is_it = |pair: &&[redis::Value]| text(&pair[0]).as_deref() == Some(name);
-    text(fields.chunks_exact(2).find(is_it)?.last()?)
+    let is_it = |pair: &&[redis::Value; 2]| text(&pair[0]).as_deref() == Some(name);
+    text(fields.as_chunks().0.iter().find(is_it)?.last()?)
 }

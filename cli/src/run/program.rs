@@ -62,7 +62,7 @@ fn exec_without_shell(file: &Path, name: &OsStr, args: &[OsString]) -> io::Resul
     let words = words.map(c_string).collect::<std::result::Result<Vec<_>, _>>()?;
     // Rust ignores SIGPIPE, and the job would inherit that. It does not inherit a handler.
     signal_hook::flag::register(SIGPIPE, Arc::default())?;
-    Ok(execv(&c_string(file.as_os_str())?, &words)?)
+    execv(&c_string(file.as_os_str())?, &words).map_err(io::Error::from)
 }
 
 fn is_unknown_format(error: &io::Error) -> bool {

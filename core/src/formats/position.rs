@@ -68,13 +68,13 @@ impl<'a> Position<'a> {
                 notify: request.notify.map(Raw),
             }),
         };
-        postcard::to_allocvec(&fields).expect("memory is the only limit").into()
+        postcard::to_vec(&fields).expect("memory is the only limit").into()
     }
 
     /// Returns the record that says that an owner has left the queue of a key. A waiter for several
     /// keys leaves all of its queues at once.
     pub fn departure(at: KeyRef<'a>, owner: &'a [u8]) -> Bytes {
-        Self { keys: Keys::from_buf([at]), owner, request: None }.encode()
+        Self { keys: Keys::from([at]), owner, request: None }.encode()
     }
 
     /// Decodes a record. Returns `None` if the record is corrupt or a value is out of range.

@@ -13,7 +13,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 
 pub(crate) type HoldId = (LockId, Token);
 /// The holds of one request.
-pub(crate) type HoldIds = SmallVec<[HoldId; 1]>;
+pub(crate) type HoldIds = SmallVec<HoldId, 1>;
 
 /// Returns the holds of a grant.
 pub(crate) fn hold_ids(keys: &[KeyRef<'_>], token: Token) -> HoldIds {
@@ -24,7 +24,7 @@ pub(crate) fn hold_ids(keys: &[KeyRef<'_>], token: Token) -> HoldIds {
 pub(crate) struct Undelivered {
     /// The connections that can still tell the owner, and what the owner had before the first of
     /// their requests.
-    expected: BTreeMap<HoldId, (SmallVec<[ClientId; 2]>, Prior)>,
+    expected: BTreeMap<HoldId, (SmallVec<ClientId, 2>, Prior)>,
     /// The holds to take back. They wait here, because a connection can close while the server
     /// accepts no writes.
     abandoned: BTreeMap<LockId, Vec<(Token, Prior)>>,

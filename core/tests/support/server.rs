@@ -170,7 +170,7 @@ impl Server {
             }
             Effect::Ended { lock, token, reason, .. } if *reason != EndReason::Broken => {
                 let is_shared = self.engine.lock(*lock).is_some();
-                Some(Command::End(key.clone(), Some(*token).filter(|_| is_shared)))
+                Some(Command::End(key.clone(), is_shared.then_some(*token)))
             }
             // No hold has this token.
             Effect::Unchanged => Some(Command::End(key.clone(), Token::new(1))),

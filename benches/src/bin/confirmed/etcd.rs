@@ -64,7 +64,7 @@ impl Etcd {
         let times = run(CLIENT, &[&self.endpoints, "turns", &clients, &time])?;
         let times = times.split_whitespace().map(|it| Ok(it.parse::<f64>()? / 1e3));
         let times = times.collect::<Result<Vec<_>>>()?;
-        Ok(times.chunks_exact(2).map(|turn| [turn[0], turn[1]]).collect())
+        Ok(times.as_chunks().0.to_vec())
     }
 
     /// Waits until all members reply, and returns the leader.

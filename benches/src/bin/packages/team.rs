@@ -111,8 +111,8 @@ fn parse(line: &str) -> Result<Vec<Turn>> {
     let numbers = line.split(['[', ']', ',', ' ']).filter(|word| !word.is_empty());
     let numbers = numbers.map(str::parse).collect::<Result<Vec<f64>, _>>();
     let numbers = numbers.map_err(|_| format!("a worker has printed {line:.200}"))?;
-    let turn = |times: &[f64]| Turn { asked: times[0], began: times[1], ended: times[2] };
-    Ok(numbers.chunks_exact(3).map(turn).collect())
+    let turn = |&[asked, began, ended]: &[f64; 3]| Turn { asked, began, ended };
+    Ok(numbers.as_chunks().0.iter().map(turn).collect())
 }
 
 /// Returns the number of commands that the server has run, including those inside scripts.

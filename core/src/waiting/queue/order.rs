@@ -55,7 +55,7 @@ impl Queues {
         spec: HoldSpec,
     ) -> WaiterId {
         self.last_arrival = now.as_ns().max(self.last_arrival + 1);
-        let queues: SmallVec<_> = keys.iter().map(|at| self.find_or_add_queue(at)).collect();
+        let queues: SmallVec<_, _> = keys.iter().map(|at| self.find_or_add_queue(at)).collect();
         let id = self.waiters.insert(|_| Waiter {
             owner: owner.into(),
             spec,
