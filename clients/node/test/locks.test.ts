@@ -105,6 +105,26 @@ suite('locks', {
       process.exit(signals.filter((signal) => signal.deref()).length);`);
     assert.ok(Number(await program.ended) < 5 && !program.output, program.output);
   },
+
+  async 'a released lock keeps no memory if its work has scheduled the next lock'(scene) {
+    const { port } = await scene.server();
+    const program = scene.withLocks({ port }, `
+      (await import('node:v8')).setFlagsFromString('--expose-gc');
+      const gc = (await import('node:vm')).runInNewContext('gc');
+      const signals = [];
+      function work(signal) {
+        signals.push(new WeakRef(signal));
+        setImmediate(async () => {
+          await latest;
+          if (signals.length < 200) return (latest = locks.using('k', work));
+          await new Promise(setImmediate).then(() => gc());
+          process.exit(signals.filter((signal) => signal.deref()).length);
+        });
+      }
+      let latest = locks.using('k', work);`);
+    const kept = Number(await program.ended);
+    assert.ok(kept < 5 && !program.output, `${kept} locks are in memory. ${program.output}`);
+  },
 });
 
 suite('tracing', {
