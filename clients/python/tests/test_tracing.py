@@ -27,7 +27,7 @@ def sentinel(setup: Single) -> Server:
 
 @pytest.fixture
 def instrumentor() -> Iterator[RedisInstrumentor]:
-    instrumentor = RedisInstrumentor()  # type: ignore[no-untyped-call]
+    instrumentor = RedisInstrumentor()
     yield instrumentor
     instrumentor.uninstrument()
 
