@@ -5,12 +5,9 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def serve_threads(caller: Callable[[float], T], callers: int, report: Callable[[list[T]], object]) -> None:
+def serve_threads[T](caller: Callable[[float], T], callers: int, report: Callable[[list[T]], object]) -> None:
     with ThreadPoolExecutor(callers) as threads:
         for line in sys.stdin:
             end = time.monotonic() + float(line)
@@ -20,7 +17,7 @@ def serve_threads(caller: Callable[[float], T], callers: int, report: Callable[[
             print(report([own, *(other.result() for other in others)]), flush=True)
 
 
-async def serve_tasks(
+async def serve_tasks[T](
     caller: Callable[[float], Awaitable[T]], callers: int, report: Callable[[list[T]], object]
 ) -> None:
     while line := await asyncio.to_thread(sys.stdin.readline):

@@ -19,7 +19,7 @@ from redislock._system._background import Wakeup
 
 parse_error: Callable[[str], Exception] = DefaultParser.parse_error
 events: list[str] = []
-wires: list["Wire"] = []
+wires: list[Wire] = []
 
 
 def say(*words: object) -> None:

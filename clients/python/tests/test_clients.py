@@ -277,7 +277,7 @@ def test_unusable_clients(server: Server, monkeypatch: pytest.MonkeyPatch) -> No
 async def test_a_write_to_a_closed_transport_is_repeated(
     server: Server, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
-    """After a reset, uvloop and Python 3.12 raise these errors, and valkey-py passes them on."""
+    """After a reset, a transport can raise these errors, and valkey-py passes them on."""
     failures = {"LOCK.ACQUIRE": 2, "BLOCK": 1, "LOCK.RELEASE": 3}
     send = valkey.asyncio.Connection.send_command
 

@@ -263,7 +263,7 @@ async def test_a_cancellation_ends_the_repeats(setup: Single) -> None:
     refusals.begin(SENTENCES["TRYAGAIN"], 1000)
     locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=proxy.port), ttl=LONG)
     async with locks.lock("k") as hold:
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(hold.guard("INCR", "count"), 0.5)
         await asyncio.sleep(0.5)
         refusals.begin("", 0)

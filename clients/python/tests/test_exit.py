@@ -1,7 +1,6 @@
 """Signals, exits and forks."""
 
 import signal
-import sys
 
 import pytest
 from conftest import Run
@@ -186,7 +185,6 @@ def test_threads_of_the_package_take_no_signal(run: Run) -> None:
     assert process.wait() == 0
 
 
-@pytest.mark.skipif((3, 12) <= sys.version_info < (3, 13), reason="no thread starts after the end of main")
 def test_thread_outlives_main(run: Run) -> None:
     run("""
         def work():
@@ -195,6 +193,23 @@ def test_thread_outlives_main(run: Run) -> None:
                 print(hold.guard("INCR", "count"))
         threading.Thread(target=work).start()
         """).read("1")
+
+
+@pytest.mark.parametrize("order", ["before", "after"])
+def test_an_exit_handler_can_lock(run: Run, server: Server, order: str) -> None:
+    """The handler runs before or after that of the package, and needs new threads."""
+    process = run(f"""
+        def work():
+            with locks.lock("k") as hold:
+                print(hold.guard("INCR", "count"))
+        atexit.register(work)
+        if {order == "after"}:
+            atexit.unregister(redislock._lock._exit_hooks._at_exit)
+            atexit.register(redislock._lock._exit_hooks._at_exit)
+        """)
+    process.read("1")
+    assert process.wait() == 0
+    eventually("released", lambda: not server.call("EXISTS", "k"))
 
 
 def test_fork(run: Run) -> None:

@@ -111,7 +111,7 @@ def test_an_exception_at_any_line_arrives_and_ends_the_extensions(server: Server
         try:
             with locks.lock(f"job:{number}") as hold:
                 hold.guard("DEL", "data")
-        except (kind, LockLost):
+        except kind, LockLost:
             under_way.clear()
         assert not under_way
 
@@ -187,8 +187,10 @@ def test_a_block_that_nobody_can_leave_expires(server: Server, caplog: pytest.Lo
     eventually("both leases expire", lambda: not server.call("EXISTS", "closed loop", "dropped"))
     assert caplog.text.count("abandoned") == 2
     reachable.release()
+    coroutine = task.get_coro()
+    assert coroutine
     with suppress(RuntimeError):  # The end of the block needs a loop.
-        task.get_coro().close()
+        coroutine.close()
 
 
 def test_an_exception_at_the_start_of_a_thread_leaves_no_signal_blocked() -> None:

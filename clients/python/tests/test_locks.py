@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import math
-import sys
 import time
 import weakref
 from collections.abc import Callable, Iterator
@@ -49,8 +48,7 @@ async def test_loss_cancels_the_block(locks: AsyncMemoryLocks, keys: str) -> Non
         await work()
     assert "was lost" in str(caught.value.__cause__)
     assert await token_of(locks, "a", "b", "c", wait=10)
-    if sys.version_info >= (3, 11):
-        assert not any(task.cancelling() for task in asyncio.all_tasks())
+    assert not any(task.cancelling() for task in asyncio.all_tasks())
 
 
 async def test_repeated_cancellation_still_releases(locks: AsyncLocks) -> None:
@@ -77,7 +75,7 @@ async def test_nested_locks(locks: Any) -> None:
             with pytest.raises(NestedLock):
                 await locks.acquire("other", "outer", shared=True)
         hold = await locks.acquire("taken")
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(token_of(locks, "taken"), 0.1)
         await hold.release()
         assert await token_of(locks, "taken", wait=5)

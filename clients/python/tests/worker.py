@@ -156,7 +156,7 @@ async def crowd(locks: Locks | AsyncLocks, given: dict[str, str]) -> None:
                     await asyncio.wait_for(context.run(asyncio.create_task, turn_async(locks, given, key)), limit)
                 counts["ok"] += 1
             except Exception as error:
-                cancelled = limit is not None and isinstance(error, asyncio.TimeoutError | LockTaken)
+                cancelled = limit is not None and isinstance(error, TimeoutError | LockTaken)
                 kind = "cancelled" if cancelled else KINDS.get(type(error), "error")
                 counts[kind] += 1
                 if kind == "error" and counts[kind] == 1:
@@ -178,7 +178,7 @@ def send(hold: Any, line: list[str]) -> Any:
     return hold.commit(*chain(line), replicas=2 if line[0] == "commit2" else None)
 
 
-def job(hold: Any, given: dict[str, str], sleep: Any) -> Generator[Any, Any, None]:
+def job(hold: Any, given: dict[str, str], sleep: Any) -> Generator[Any, Any]:
     """Yields the result of each step, and gets it back. With asyncio, it is awaited in between."""
     for verb in given.keys() & {"guard", "commit"}:
         for _ in range(int(given.get("times", 1))):

@@ -306,7 +306,7 @@ class Lock(_Commands, redis.lock.Lock):
     What redis-py calls the token is the beginning of the owner of the lock.
     """
 
-    def __new__(cls, *arguments: Any, **options: Any) -> "Lock":
+    def __new__(cls, *arguments: Any, **options: Any) -> Lock:
         is_for_valkey = cls is Lock and arguments and library_of(arguments[0]).library.__name__ == "valkey"
         if is_for_valkey:
             return _valkey_lock()(*arguments, **options)  # type: ignore[no-any-return]

@@ -69,7 +69,7 @@ def _start(thread: threading.Thread) -> None:
 
 
 def _in_own_context(job: Callable[[], None]) -> None:
-    """Tracing libraries and newer Pythons give a thread the context of its starter, but it serves all callers."""
+    """Tracing libraries and free-threaded Python give a thread its starter's context, but it serves all callers."""
     context = Context()
     context.run(in_own_thread.set, True)
     context.run(job)

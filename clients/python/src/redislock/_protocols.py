@@ -1,14 +1,9 @@
 """Types for code that accepts the real locks, those in memory, or a fake of its own."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol, Unpack
 
 from ._options import Commands, Key, Options, Word
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class _Held(Protocol):

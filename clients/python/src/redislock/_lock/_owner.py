@@ -28,7 +28,7 @@ def _process_name(pid: int) -> str:
 class Listener(Protocol):
     """A request that waits or holds."""
 
-    owner: "Owner"
+    owner: Owner
     address: Address | None  # the master that has replied last
     channel: bytes  # the channel that this master knows
     is_refused: bool  # it pauses after an error reply

@@ -5,7 +5,7 @@ import threading
 import time
 from contextlib import suppress
 from functools import partial
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from .._native import NoThread
 from .._net._client import Address
@@ -27,10 +27,7 @@ class Member(Listener, Protocol):
     def announce(self) -> None: ...
 
 
-M = TypeVar("M", bound=Member)
-
-
-class LocalQueue(list[M]):
+class LocalQueue[M: Member](list[M]):
     """A local queue, in the order of arrival. The first callers ask the server."""
 
     has_given_up = False  # the latest of those to leave has got no lock
@@ -43,7 +40,7 @@ class _Halt(NamedTuple):
     exempt_thread: int | None
 
 
-class Runtime(Generic[M]):
+class Runtime[M: Member]:
     """The requests, connections and threads of a client."""
 
     def __init__(self, router: Router) -> None:

@@ -11,10 +11,9 @@ After an exception or a cancellation, the driver closes the generator. So a `fin
 
 import logging
 import math
-import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import Literal, TypeVar
+from typing import Literal
 
 from .._errors import Halted, LockError, LockLost, Unconfirmed
 from .._native import in_own_thread
@@ -27,8 +26,7 @@ from . import _exit_hooks
 from ._request import Request
 from ._runtime import Runtime
 
-T = TypeVar("T")
-Steps = Generator[Call | float, None, T]
+type Steps[T] = Generator[Call | float, None, T]
 
 MAX_RELEASE_WAIT = 0.5  # how long a caller waits for a release, which then goes on in the background
 CLOSE_PAUSE = 0.005  # between two checks whether all requests have ended
@@ -131,7 +129,7 @@ def _loss_replaces(request: Request, error: BaseException | None) -> bool:
 
 
 def _is_of_commit(error: BaseException) -> bool:
-    if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821 - The version is checked.
+    if isinstance(error, BaseExceptionGroup):
         return any(map(_is_of_commit, error.exceptions))
     return isinstance(error, Unconfirmed | Halted)
 
@@ -210,7 +208,7 @@ def wait_lost(request: Request, timeout: float | None) -> Steps[bool]:
             return False
 
 
-def close(runtime: Runtime[Request]) -> Generator[float, None, None]:
+def close(runtime: Runtime[Request]) -> Generator[float]:
     """Yields pauses until the waits and the work of all locks have ended, or the time is up."""
     end = now() + MAX_RELEASE_WAIT
     runtime.closing = True

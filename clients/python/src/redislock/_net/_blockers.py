@@ -12,7 +12,7 @@ from .._native import NoThread, start_thread
 from .._system._background import Timer
 from .._system._clock import now
 from ._call import GLANCE, Call
-from ._client import Connector, time_limit
+from ._client import Connector
 from ._connection import IDLE_AFTER, Connection
 from ._master import Master
 
@@ -122,7 +122,7 @@ class Blockers:
 
     async def exchange_async(self, call: BlockedCall) -> Any:
         try:
-            async with time_limit(call.patience()):
+            async with asyncio.timeout(call.patience()):
                 await self._connector.send_async(call.blocker.connection.raw, call.begin(call.blocker.master.address))
         except BaseException as error:
             self._end_with(call.blocker, error)
@@ -141,8 +141,8 @@ class Blockers:
         """Reads in short turns, because nothing tells this task that the call is no longer awaited."""
         try:
             while call.is_awaited:
-                with suppress(asyncio.TimeoutError):
-                    async with time_limit(min(GLANCE, call.patience())):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(GLANCE, call.patience())):
                         reply = await call.blocker.connection.raw.read_response(disconnect_on_error=False)
                     break
             else:

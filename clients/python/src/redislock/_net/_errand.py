@@ -55,7 +55,7 @@ class Errand:
                 self._router.send(call, self._purpose)
             errands[call]._conclude(call)
 
-    def _take_companion(self) -> "Errand | None":
+    def _take_companion(self) -> Errand | None:
         job = self._pool.take_next()
         if isinstance(job, Errand) and not job._travels_alone:
             return job

@@ -9,7 +9,7 @@ from typing import Any
 from .._errors import is_timeout, keeps_connection
 from .._system._clock import now
 from ._call import Call
-from ._client import HAS_ASYNCIO_TIMEOUT, SHORT_TIMEOUT, Address, Connector, Reading, time_limit
+from ._client import SHORT_TIMEOUT, Address, Connector, Reading
 from ._connection import Connection
 from ._health import Health
 from ._loop_pool import LoopPool
@@ -72,8 +72,8 @@ class LoopExchange:
                 raise self._connector.silence()
             self.pool.record_reply(connection, call)
             return reply
-        except (asyncio.TimeoutError, asyncio.CancelledError) as error:
-            self._stop_waiting(connection, call, is_silent=isinstance(error, asyncio.TimeoutError))
+        except (TimeoutError, asyncio.CancelledError) as error:
+            self._stop_waiting(connection, call, is_silent=isinstance(error, TimeoutError))
             raise
         except self._connector.errors as error:
             if keeps_connection(error):
@@ -94,7 +94,7 @@ class LoopExchange:
     async def _ask(self, connection: Connection, call: Call, words: Sequence[object]) -> Any:
         patience = connection.patience(call, self._connector.timeout)
         reading = Reading(connection.raw)
-        async with time_limit(None) as limit:
+        async with asyncio.timeout(None) as limit:
             alarm = _expire(limit, lambda: min(call.time_left(), reading.heard_at + patience - now()))
             try:
                 await self._connector.send_async(connection.raw, words)
@@ -138,7 +138,7 @@ class LoopExchange:
             await self.pool.put_back(connection)
             return
         count, begun_at = len(batch), now()
-        failure: Exception = asyncio.TimeoutError()
+        failure: Exception = TimeoutError()
         try:
             await self._exchange_batch(connection, batch)
             turns.pace.record((now() - begun_at) / count)
@@ -156,11 +156,11 @@ class LoopExchange:
         """Sends the calls in one write. Each call leaves the batch with its reply."""
         try:
             commands = [waiter.call.begin(self._address) for waiter in batch]
-            async with time_limit(self._connector.timeout):
+            async with asyncio.timeout(self._connector.timeout):
                 await self._connector.send_async(connection.raw, *commands)
             await self._read_replies(connection, batch)
-        except (asyncio.TimeoutError, asyncio.CancelledError) as error:
-            is_silent = isinstance(error, asyncio.TimeoutError)
+        except (TimeoutError, asyncio.CancelledError) as error:
+            is_silent = isinstance(error, TimeoutError)
             self._stop_waiting(connection, batch[-1].call, is_silent=is_silent, owed=len(batch))
             raise
         except self._connector.errors:
@@ -175,7 +175,7 @@ class LoopExchange:
     async def _read_replies(self, connection: Connection, batch: deque[Waiter]) -> None:
         """Each reply renews the patience."""
         begun_at = now()
-        async with time_limit(None) as limit:
+        async with asyncio.timeout(None) as limit:
             alarm = _expire(limit, lambda: max(begun_at, connection.heard_at) + self._connector.timeout - now())
             try:
                 while batch:
@@ -208,7 +208,6 @@ class LoopExchange:
             connection.aside_at = max(now(), call.sent_at + SHORT_TIMEOUT)  # An earlier reply is not late.
 
 
-def _expire(limit: Any, time_left: Callable[[], float]) -> Alarm:
-    """Ends the block of a `time_limit` when no time is left. Cancel the alarm before the block ends."""
-    reschedule = limit.reschedule if HAS_ASYNCIO_TIMEOUT else limit.update
-    return Alarm(time_left, lambda: reschedule(asyncio.get_running_loop().time()))
+def _expire(limit: asyncio.Timeout, time_left: Callable[[], float]) -> Alarm:
+    """Ends the block of an `asyncio.timeout` when no time is left. Cancel the alarm before the block ends."""
+    return Alarm(time_left, lambda: limit.reschedule(asyncio.get_running_loop().time()))

@@ -7,7 +7,7 @@ from contextlib import suppress
 from .._errors import keeps_connection
 from .._system._clock import LONG_AGO, now
 from ._call import GLANCE, Call, nap
-from ._client import MAX_SILENCE, SHORT_TIMEOUT, Address, Connector, time_limit
+from ._client import MAX_SILENCE, SHORT_TIMEOUT, Address, Connector
 from ._connection import MAX_ASIDE, Connection
 from ._health import BACK_OFF, Health
 from ._loop_turns import MAX_TURNS, NoConnection
@@ -135,8 +135,8 @@ class LoopPool:
             if left <= 0 or not (is_busy or self._openings):
                 raise NoConnection
             self._changed.clear()
-            with suppress(asyncio.TimeoutError):
-                async with time_limit(left):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left):
                     await self._changed.wait()
             connection = await self.take(call)
             if connection:

@@ -125,7 +125,7 @@ class Master:
         try:
             patience = min(call.time_left(), self._connector.timeout)
             return sending.result(max(0, patience))
-        except (concurrent.futures.TimeoutError, concurrent.futures.CancelledError):
+        except TimeoutError, concurrent.futures.CancelledError:
             sending.cancel()
             raise self._connector.silence() from None
 

@@ -1,6 +1,5 @@
 """Finds the master of a key, and sends commands there."""
 
-import asyncio
 import time
 from collections.abc import Callable
 from functools import partial
@@ -53,7 +52,7 @@ class Router:
         self._refused_at: dict[Address | None, float] = {}  # when each master has last reported an outage
         self._next_probe = 0.0
         self._closed = False
-        self._async_errors: tuple[type[Exception], ...] = (*connector.errors, asyncio.TimeoutError)
+        self._async_errors: tuple[type[Exception], ...] = (*connector.errors, TimeoutError)
         self._masters: dict[Address, Master] = {}
         # The calls that callers are sending. Unlike a count, an entry can be removed without knowing that it was added.
         self._callers: set[Call] = set()
@@ -268,7 +267,7 @@ class Router:
             call.is_delivered = False
         retries = call.retries
         call.retries = False
-        call.error = self.connector.silence() if isinstance(error, asyncio.TimeoutError) else error
+        call.error = self.connector.silence() if isinstance(error, TimeoutError) else error
         call.done = not (retries or self._redirects(error))
 
     def _depose(self, address: Address) -> None:

@@ -1,19 +1,16 @@
 """Work that can take longer than anybody waits for it."""
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from .._native import NoThread, start_thread
 from ._clock import now
-
-T = TypeVar("T")
 
 
 class StillOpening(Exception):
     """No connection has opened so far, but the attempts go on. The command has not been sent."""
 
 
-class Attempt(Generic[T]):
+class Attempt[T]:
     """Runs a job in a thread of its own, so that other connections or servers can be tried meanwhile.
 
     Nothing can abort an attempt to connect, not even `close`. Its thread stays until the timeout.
