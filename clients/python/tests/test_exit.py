@@ -3,7 +3,7 @@
 import signal
 
 import pytest
-from conftest import Run
+from conftest import LONG, Run
 from servers import Server, eventually
 
 TERMINATE = "signal.raise_signal(signal.SIGTERM); time.sleep(30)"
@@ -208,6 +208,26 @@ def test_an_exit_handler_can_lock(run: Run, server: Server, order: str) -> None:
             atexit.register(redislock._lock._exit_hooks._at_exit)
         """)
     process.read("1")
+    assert process.wait() == 0
+    eventually("released", lambda: not server.call("EXISTS", "k"))
+
+
+@pytest.mark.parametrize("end", ["", "locks._runtime()._pools.clear()"], ids=["idle thread", "no thread"])
+def test_a_finalizer_releases_at_the_end_of_the_interpreter(run: Run, server: Server, end: str) -> None:
+    """By then, no other thread runs, none can start, and Python refuses to wait for one."""
+    process = run(f"""
+        def rows():
+            try:
+                with locks.lock("k"):
+                    yield
+            except BaseException as error:
+                os.write(1, f"error {{type(error).__name__}} {{sys.is_finalizing()}}\\n".encode())
+        redislock._system._background.IDLE_TIME = {LONG}
+        unfinished = rows()
+        next(unfinished)
+        {end}
+        """)
+    assert process.read("error") == "GeneratorExit True"
     assert process.wait() == 0
     eventually("released", lambda: not server.call("EXISTS", "k"))
 

@@ -42,6 +42,8 @@ def start_thread(job: Callable[[], None]) -> None:
 
     If the new thread received one of these signals, a sleeping main thread would run no handler.
     """
+    if sys.is_finalizing():  # `unpatched` would fail, because `sys.modules` may be empty.
+        raise NoThread("no thread starts at the end of the interpreter")
     if _is_greenlet():
         job = partial(_in_greenlet, job)
     thread = threading.Thread(target=partial(_in_own_context, job), name="redislock", daemon=True)

@@ -11,6 +11,7 @@ After an exception or a cancellation, the driver closes the generator. So a `fin
 
 import logging
 import math
+import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import Literal
@@ -96,8 +97,9 @@ def release(request: Request, error: BaseException | None = None) -> Steps[None]
     try:
         if request.stop():
             yield from _send_last(request, end)
-        # Another caller, or a thread of the package, may be releasing the lock.
-        while request in request.runtime.requests and now() < end:
+        # Another caller, or a thread of the package, may be releasing the lock. After the exit handlers, no other
+        # thread runs, and a wait would raise PythonFinalizationError.
+        while request in request.runtime.requests and now() < end and not sys.is_finalizing():
             yield end - now()
     finally:
         _exit_hooks.unwatch(request)
