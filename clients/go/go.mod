@@ -1,10 +1,10 @@
 module github.com/redis-lock/redis-lock/clients/go
 
-go 1.24.0
+go 1.27.0
 
 require (
-	github.com/redis/go-redis/v9 v9.20.0
-	golang.org/x/sys v0.30.0
+	github.com/redis/go-redis/v9 v9.24.1
+	golang.org/x/sys v0.51.0
 )
 
 require (

@@ -1,16 +1,16 @@
 module redis-lock-example
 
-go 1.24.0
+go 1.27.0
 
 require (
 	github.com/redis-lock/redis-lock/clients/go v0.0.0
-	github.com/redis/go-redis/v9 v9.20.0
+	github.com/redis/go-redis/v9 v9.24.1
 )
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sys v0.30.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
 
 replace github.com/redis-lock/redis-lock/clients/go => ../../clients/go

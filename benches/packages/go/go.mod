@@ -1,13 +1,13 @@
 module github.com/redis-lock/redis-lock/benches/packages/go
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/bsm/redislock v0.10.0
 	github.com/redis-lock/redis-lock/clients/go v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redis/rueidis v1.0.79
-	golang.org/x/sys v0.50.0
+	github.com/redis/rueidis v1.0.80
+	golang.org/x/sys v0.51.0
 )
 
 require (
