@@ -1,5 +1,3 @@
-//go:build redislock_pipeliner
-
 package main
 
 import (
