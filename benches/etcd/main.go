@@ -56,9 +56,7 @@ func takeTurns(endpoints []string, clients int, duration time.Duration) {
 	var all sync.WaitGroup
 	start := time.Now()
 	for i, session := range sessions {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			mutex := concurrency.NewMutex(session, fmt.Sprintf("lock:%d", i))
 			for time.Since(start) < duration {
 				begin := time.Now()
@@ -67,7 +65,7 @@ func takeTurns(endpoints []string, clients int, duration time.Duration) {
 				check(mutex.Unlock(background))
 				turns[i] = append(turns[i], [2]time.Duration{locked, time.Since(begin)})
 			}
-		}()
+		})
 	}
 	all.Wait()
 	for _, client := range turns {
@@ -80,7 +78,7 @@ func takeTurns(endpoints []string, clients int, duration time.Duration) {
 // probe runs for at most ten minutes. A request to a dead leader gets no reply, so no request waits for another one.
 func probe(endpoints []string) {
 	session := open(endpoints)
-	for i := 0; i < 60000; i++ {
+	for i := range 60000 {
 		name := fmt.Sprintf("lock:%d", i)
 		go func() {
 			if concurrency.NewMutex(session, name).Lock(background) == nil {

@@ -49,16 +49,14 @@ func TestTenClientsCountToAHundred(t *testing.T) {
 	var clients sync.WaitGroup
 	var replies sync.Map
 	for range 10 {
-		clients.Add(1)
-		go func() {
-			defer clients.Done()
+		clients.Go(func() {
 			for range 10 {
 				hits, err := increment(t.Context(), service)
 				if _, twice := replies.LoadOrStore(hits, true); err != nil || twice {
 					t.Error("a second reply ", hits, err)
 				}
 			}
-		}()
+		})
 	}
 	clients.Wait()
 	if hits := r.Get(t.Context(), "hits").Val(); hits != "100" {
@@ -75,13 +73,11 @@ func TestAbandonedRequestsLeaveTheQueue(t *testing.T) {
 	ctx, abandon := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	for range 10 {
-		clients.Add(1)
-		go func() {
-			defer clients.Done()
+		clients.Go(func() {
 			if hits, err := increment(ctx, service); err == nil {
 				t.Error("a reply without the lock: ", hits)
 			}
-		}()
+		})
 	}
 	waitFor(t, r, "waiters:10")
 	abandon()

@@ -142,9 +142,7 @@ func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 	var group sync.WaitGroup
 	var latest atomic.Int64
 	for worker := range 10 {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			for range 10 {
 				mutex := newMutex(worker)
 				if err := mutex.Lock(); err != nil {
@@ -158,7 +156,7 @@ func count(t *testing.T, s *server, newMutex func(worker int) mutex) {
 				s.Set(t.Context(), "hits", hits+1, 0)
 				unlock(t, mutex)
 			}
-		}()
+		})
 	}
 	group.Wait()
 	if hits := s.Get(t.Context(), "hits").Val(); hits != "100" {
@@ -251,16 +249,14 @@ func TestCallersKeepTheirPositionsBetweenTries(t *testing.T) {
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	for caller := range 5 {
-		callers.Add(1)
-		go func() {
-			defer callers.Done()
+		callers.Go(func() {
 			m := rs.NewMutex("key", redsync.WithTries(1000))
 			if err := m.Lock(); err != nil {
 				t.Error(err)
 			}
 			order <- caller
 			unlock(t, m)
-		}()
+		})
 		waitFor(t, servers[0], fmt.Sprint("waiters:", caller+1))
 	}
 	unlock(t, holder)
@@ -521,9 +517,7 @@ func TestManyCallersGetALockThatIsHeldBriefly(t *testing.T) {
 	_, rs := start(t, 1)
 	var callers sync.WaitGroup
 	for range 100 {
-		callers.Add(1)
-		go func() {
-			defer callers.Done()
+		callers.Go(func() {
 			// The default tries last about five seconds, and a busy machine can need longer.
 			mutex := rs.NewMutex("key", patient, redsync.WithTries(400))
 			if err := mutex.Lock(); err != nil {
@@ -534,7 +528,7 @@ func TestManyCallersGetALockThatIsHeldBriefly(t *testing.T) {
 			if ok, err := mutex.Unlock(); !ok || err != nil {
 				t.Error(ok, err)
 			}
-		}()
+		})
 	}
 	callers.Wait()
 }
