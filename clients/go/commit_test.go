@@ -227,7 +227,7 @@ func TestAnErrorOfAHookFailsACommitAtOnce(t *testing.T) {
 	}
 }
 
-// deferringClient reports errors only in the command, as the AsyncAutoPipeline of newer versions of go-redis does.
+// deferringClient reports errors only in the command, as the AsyncAutoPipeline of go-redis does.
 type deferringClient struct{ redis.UniversalClient }
 
 func (c deferringClient) Process(ctx context.Context, cmd redis.Cmder) error {

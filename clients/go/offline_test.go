@@ -43,7 +43,7 @@ func TestGuardsAndCommitsWaitWhileTheMasterCountsAsFailed(t *testing.T) {
 	mutex := locks.Mutex("k")
 	ctx := lock(t, t.Context(), mutex)
 	if !failure.seesShards.Load() {
-		t.Skip("this go-redis does not ask for the health of nodes")
+		t.Skip("this server has no CLUSTER SHARDS")
 	}
 
 	calls := map[string]func() error{

@@ -23,9 +23,8 @@ type place struct {
 	logger      redislock.Option
 }
 
-// mapAddress looks only at the port, because the oldest go-redis can drop a loopback host from a cluster's addresses.
 func (p *place) mapAddress(ctx context.Context, network, address string) (net.Conn, error) {
-	if _, port, _ := net.SplitHostPort(address); strings.HasSuffix(p.decoy.address, ":"+port) {
+	if address == p.decoy.address {
 		address = p.real.address
 	}
 	return new(net.Dialer).DialContext(ctx, network, address)

@@ -26,7 +26,6 @@ func tlsLocks(t *testing.T, s *server, setup string, defaults ...redislock.Optio
 	var client redis.UniversalClient
 	switch setup {
 	case "cluster":
-		config.ServerName = "127.0.0.1" // go-redis drops a loopback host of ClusterSlots.
 		cluster := options.Cluster()
 		cluster.ClusterSlots = func(context.Context) ([]redis.ClusterSlot, error) {
 			return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: address}}}}, nil

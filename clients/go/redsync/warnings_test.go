@@ -105,7 +105,7 @@ func TestACancelledWaitLogsItsLastError(t *testing.T) {
 	}
 }
 
-// multiDB has the method by which the package knows a MultiDBClient. The oldest supported go-redis lacks that type.
+// multiDB has the method by which the package knows a MultiDBClient.
 type multiDB struct{ *redis.Client }
 
 func (multiDB) ActiveDatabaseID() int { return 0 }

@@ -24,7 +24,7 @@ func NewPool(client redis.UniversalClient) pools.Pool {
 	switch client.(type) {
 	case *redis.Ring:
 		warnedOfRing.Do(func() { slog.Warn("redsync: a Ring" + risk) })
-	case interface{ ActiveDatabaseID() int }: // The oldest supported go-redis lacks the type MultiDBClient.
+	case interface{ ActiveDatabaseID() int }: // a MultiDBClient, or a user's type that embeds one
 		warnedOfMultiDB.Do(func() { slog.Warn("redsync: a MultiDBClient" + risk) })
 	}
 	return pool{upstream.NewPool(client), client}
