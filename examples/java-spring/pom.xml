@@ -4,12 +4,14 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
   <groupId>example</groupId>
   <artifactId>shop</artifactId>
   <version>1</version>
+
+  <properties><java.version>25</java.version></properties>
 
   <dependencies>
     <dependency>
@@ -28,12 +30,12 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.9.0</version>
+      <version>7.12.0</version>
     </dependency>
     <dependency>
       <groupId>org.redisson</groupId>
       <artifactId>redisson</artifactId>
-      <version>4.8.0</version>
+      <version>4.9.0</version>
     </dependency>
   </dependencies>
 
@@ -54,9 +56,9 @@
       <plugin>
         <groupId>com.diffplug.spotless</groupId>
         <artifactId>spotless-maven-plugin</artifactId>
-        <version>3.5.1</version>
+        <version>3.12.0</version>
         <configuration>
-          <java><palantirJavaFormat><version>2.89.0</version></palantirJavaFormat></java>
+          <java><palantirJavaFormat><version>2.103.0</version></palantirJavaFormat></java>
         </configuration>
       </plugin>
     </plugins>

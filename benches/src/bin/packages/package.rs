@@ -65,7 +65,7 @@ pub const PACKAGES: [Package; 11] = [
     },
     Package {
         name: "Java",
-        peer: "Redisson 4.8 `RLock`",
+        peer: "Redisson 4.9 `RLock`",
         language: "java",
         worker: "java",
         tables: ALL,

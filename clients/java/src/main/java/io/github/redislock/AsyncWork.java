@@ -18,7 +18,7 @@ final class AsyncWork<T extends @Nullable Object> {
 
     CompletableFuture<T> runWith(CompletableFuture<Hold> granted) {
         // A caller that ends the result ends the wait. After the grant, `cancel` has no effect.
-        result.whenComplete((value, error) -> granted.cancel(false));
+        result.whenComplete((_, _) -> granted.cancel(false));
         granted.whenComplete((hold, error) -> {
             if (error != null) result.completeExceptionally(error);
             else if (result.isDone()) hold.lease.end(0); // The caller has given up just before the grant.
@@ -36,7 +36,7 @@ final class AsyncWork<T extends @Nullable Object> {
     }
 
     private void closeAndComplete(Hold hold, T value, @Nullable Throwable workError) {
-        hold.closeAsync().whenComplete((unused, closeError) -> {
+        hold.closeAsync().whenComplete((_, closeError) -> {
             if (closeError != null) fail(unwrap(closeError), workError);
             else if (workError != null) result.completeExceptionally(unwrap(workError));
             else result.complete(value);

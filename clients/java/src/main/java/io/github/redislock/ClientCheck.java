@@ -35,7 +35,7 @@ final class ClientCheck {
     private static boolean keepsKeys(StatefulRedisConnectionImpl<String, String> connection) {
         try {
             return connection.getCodec().encodeKey(SAMPLE_KEY).equals(UTF_8.encode(SAMPLE_KEY));
-        } catch (RuntimeException e) {
+        } catch (RuntimeException _) {
             return false; // A codec that refuses the sample must not fail the connection.
         }
     }

@@ -99,7 +99,7 @@ final class ClientTopology implements Topology {
                 // The addresses in this reply change only at the end of a failover.
                 for (Object master : masters) {
                     String name = String.valueOf(Reply.fieldsOf(master).get("name"));
-                    check(asked, name, master.equals(masters.get(masters.size() - 1)));
+                    check(asked, name, master.equals(masters.getLast()));
                 }
             } else {
                 resume();

@@ -71,7 +71,7 @@ final class ClusterTopology implements Topology {
         if (owner != null && lane == Master.Lane.EARLY_EXTENSION) return owner;
         List<String> nodes = nodes();
         List<String> sound = nodes.stream().filter(router::isSound).toList();
-        if (!sound.isEmpty()) return sound.get(0);
+        if (!sound.isEmpty()) return sound.getFirst();
         if (nodes.isEmpty()) return "";
         // All nodes have failed. A random choice does not stick to one that stays dead.
         int any = (int) (Math.random() * nodes.size());
@@ -162,7 +162,7 @@ final class ClusterTopology implements Topology {
             router.loop.run(() -> then.accept(Reply.failure(Router.CLOSED)));
             return;
         }
-        Pool pool = pools.computeIfAbsent(address, key -> router.poolOf(() -> router.driver.connect(address, false)));
+        Pool pool = pools.computeIfAbsent(address, _ -> router.poolOf(() -> router.driver.connect(address, false)));
         pool.first().send(Connection.command(List.of("CLUSTER", "NODES")), reply -> {
             if (!reply.failed()) pool.inUse().forEach(Connection::drain);
             then.accept(reply.value() instanceof String text ? parse(text, address) : reply);

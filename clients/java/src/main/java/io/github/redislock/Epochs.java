@@ -140,8 +140,8 @@ final class Epochs {
         List<View> usable = views.stream()
                 .filter(view -> !view.master.isEmpty() || !view.wasTried)
                 .toList();
-        if (usable.size() != 1 || usable.get(0).others < 1 || router.isClosed()) return;
-        long groupSize = usable.get(0).others + 1;
+        if (usable.size() != 1 || usable.getFirst().others < 1 || router.isClosed()) return;
+        long groupSize = usable.getFirst().others + 1;
         warnOnce("only one of " + groupSize + " sentinels can be asked, " + RISK + ": list all of them");
     }
 

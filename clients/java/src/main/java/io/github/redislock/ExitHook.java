@@ -43,7 +43,7 @@ final class ExitHook {
         CompletableFuture<?>[] shortened = waits.router.listeners.leases().stream()
                 .map(lease -> lease.shortenTo(LAST_TTL_MS))
                 .toArray(CompletableFuture<?>[]::new);
-        CompletableFuture.allOf(shortened).whenComplete((unused, error) -> done.complete(null));
+        CompletableFuture.allOf(shortened).whenComplete((_, _) -> done.complete(null));
     }
 
     /** A released lease stays a listener until its release has ended. The process will not live to repeat it. */

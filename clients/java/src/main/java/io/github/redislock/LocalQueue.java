@@ -48,7 +48,7 @@ final class LocalQueue {
     /** Runs the waiter now, or when it is its turn. */
     void enter(Request request, Runnable waiter) {
         Name name = new Name(request);
-        Crowd crowd = crowds.computeIfAbsent(name, unused -> new Crowd());
+        Crowd crowd = crowds.computeIfAbsent(name, _ -> new Crowd());
         if (crowd.inside < name.width) {
             crowd.inside++;
             waiter.run();

@@ -67,7 +67,7 @@ final class Owner {
         String name = System.getenv("HOSTNAME"); // saves a request to the name server
         try {
             return name != null ? name : InetAddress.getLocalHost().getHostName();
-        } catch (UnknownHostException e) {
+        } catch (UnknownHostException _) {
             return "unknown";
         }
     }

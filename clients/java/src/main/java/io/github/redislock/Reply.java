@@ -1,6 +1,7 @@
 package io.github.redislock;
 
 import io.lettuce.core.RedisCommandExecutionException;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -47,7 +48,7 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         if (!(reply instanceof List<?> list)) return Map.of();
         var fields = new HashMap<Object, Object>();
         for (int index = 0; index + 1 < list.size(); index += 2) fields.put(list.get(index), list.get(index + 1));
-        return fields;
+        return Collections.unmodifiableMap(fields);
     }
 
     static Reply failure(String text) {

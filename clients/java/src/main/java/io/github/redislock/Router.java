@@ -93,7 +93,7 @@ final class Router {
     /** Opens the connections to one master, from any thread. */
     CompletableFuture<Reply> warmUp() {
         var reply = new CompletableFuture<Reply>();
-        Sender sender = (master, asking, then) -> master.send(Master.PING, Master.Lane.REQUEST, first -> {
+        Sender sender = (master, _, then) -> master.send(Master.PING, Master.Lane.REQUEST, first -> {
             // A user who may not send PING has still got a working connection.
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
@@ -218,6 +218,6 @@ final class Router {
     }
 
     private Master masterAt(String address) {
-        return masters.computeIfAbsent(address, key -> new Master(address, loop, driver, listeners, quota));
+        return masters.computeIfAbsent(address, _ -> new Master(address, loop, driver, listeners, quota));
     }
 }

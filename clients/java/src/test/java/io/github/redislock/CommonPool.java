@@ -16,7 +16,7 @@ public final class CommonPool {
 
     /** Fails if the work runs one of the tasks that are queued behind it. */
     public static void expectNoOtherTask(Executable work) throws Exception {
-        assertInstanceOf(ForkJoinPool.class, new CompletableFuture<>().defaultExecutor(), "see argLine in pom.xml");
+        assertInstanceOf(ForkJoinPool.class, new CompletableFuture<>().defaultExecutor());
         var ended = new CountDownLatch(1);
         var outcome = new CompletableFuture<Boolean>();
         var hasRunOther = new AtomicBoolean();

@@ -115,7 +115,7 @@ class NextWaiterTest extends Scene {
     @Test
     void aBlockTakesAtMostHalfOfTheClientsTimeout() throws Exception {
         var source = new TimeoutOptions.TimeoutSource() {
-            /** Other commands have no timeout, so that a busy machine fails none. */
+            // Other commands have no timeout, so that a busy machine fails none.
             @Override
             public long getTimeout(RedisCommand<?, ?, ?> command) {
                 return isAcquisition(command) && !wordsOf(command).contains("QUEUE") ? 600 : 0;

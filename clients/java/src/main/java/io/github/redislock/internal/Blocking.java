@@ -47,7 +47,7 @@ public final class Blocking {
         while (!future.isDone() && restNs > 0) {
             try {
                 await(future, restNs);
-            } catch (InterruptedException e) {
+            } catch (InterruptedException _) {
                 wasInterrupted = true;
             }
             restNs = timeNs - (System.nanoTime() - startNs);
@@ -61,7 +61,7 @@ public final class Blocking {
         var latch = new CountDownLatch(1);
         // A callback on the future itself would stay after each timeout or interrupt.
         var left = new CompletableFuture<Boolean>();
-        CompletableFuture.anyOf(future, left).whenComplete((value, error) -> latch.countDown());
+        CompletableFuture.anyOf(future, left).whenComplete((_, _) -> latch.countDown());
         try {
             block(new LatchBlocker(latch, timeNs));
         } finally {
@@ -78,7 +78,7 @@ public final class Blocking {
         }
         try {
             ForkJoinPool.managedBlock(blocker); // The pool adds a thread, which the holder may need.
-        } catch (RejectedExecutionException e) {
+        } catch (RejectedExecutionException _) {
             blocker.block(); // The pool cannot grow, but the command is already on its way.
         }
     }

@@ -24,11 +24,11 @@ public final class OutsidePool {
         thread.start();
         try {
             Blocking.await(thread.result, Blocking.NO_LIMIT_NS);
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             thread.interrupt();
             Thread.currentThread().interrupt();
         }
-        Throwable error = Blocking.<@Nullable Throwable>join(thread.result.handle((value, thrown) -> thrown));
+        Throwable error = Blocking.<@Nullable Throwable>join(thread.result.handle((_, thrown) -> thrown));
         if (error == null) return Blocking.join(thread.result);
         if (error instanceof InterruptedException) Thread.interrupted();
         throw (E) error;
@@ -42,7 +42,7 @@ public final class OutsidePool {
         });
     }
 
-    @SuppressWarnings("deprecation") // Newer JDKs deprecate getId, which Redisson uses.
+    @SuppressWarnings("deprecation") // Redisson calls getId, and threadId is final.
     private static final class StandIn<T> extends Thread {
         private final CompletableFuture<T> result = new CompletableFuture<>();
         private final long callerId = Thread.currentThread().getId();

@@ -38,8 +38,9 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
     private static final long TURN_MS = 2000;
 
     /**
-     * Redisson's tryLockAndGetToken throws this if the wait ends while it subscribes, whereas its tryLock returns
-     * false. Redisson subscribes only after a refusal. The wait for our lock can leave it just a few milliseconds.
+     * Up to 4.8, Redisson's tryLockAndGetToken throws this if the wait ends while it subscribes, whereas its tryLock
+     * returns false. Redisson subscribes only after a refusal. The wait for our lock can leave it just a few
+     * milliseconds.
      */
     private static final String SLOW_SUBSCRIPTION = "Unable to acquire subscription lock";
 
@@ -127,7 +128,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
     private static void leave(RLock lock) {
         try {
             lock.unlock();
-        } catch (IllegalMonitorStateException e) {
+        } catch (IllegalMonitorStateException _) {
             // The lock is lost, so nothing is left to free.
         }
     }
@@ -164,12 +165,11 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
 
         boolean takeOurs(RLock ours, long ourLeaseMs) throws Throwable {
             // Redisson's methods take nothing, one time with a unit, or a wait and a lease with a unit.
-            Object[] arguments =
-                    switch (method.getParameterCount()) {
-                        case 0 -> new Object[0];
-                        case 2 -> new Object[] {isTry ? restMs() : ourLeaseMs, MILLISECONDS};
-                        default -> new Object[] {restMs(), ourLeaseMs, MILLISECONDS};
-                    };
+            Object[] arguments = switch (method.getParameterCount()) {
+                case 0 -> new Object[0];
+                case 2 -> new Object[] {isTry ? restMs() : ourLeaseMs, MILLISECONDS};
+                default -> new Object[] {restMs(), ourLeaseMs, MILLISECONDS};
+            };
             boolean defersInterrupt = !isInterruptible() && Thread.interrupted();
             try {
                 Object result = Proxies.forward(ours, method, arguments);

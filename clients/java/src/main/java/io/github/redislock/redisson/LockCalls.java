@@ -74,7 +74,7 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             return arguments.length == 0
                     ? lock.tryLock()
                     : lock.tryLock(millis(arguments, 0), millis(arguments, 1), MILLISECONDS);
-        } catch (DeadlockException e) {
+        } catch (DeadlockException _) {
             return false; // The wait would have ended in this way.
         }
     }
@@ -110,7 +110,7 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
         return new CompletableFutureWrapper<>(done);
     }
 
-    @SuppressWarnings("deprecation") // JDK 17 has only getId.
+    @SuppressWarnings("deprecation") // Redisson calls getId, which a subclass of Thread can override.
     static void requireThisThread(Method method, Object[] arguments) {
         if (arguments.length == 0) return;
         long threadId = (long) arguments[0];

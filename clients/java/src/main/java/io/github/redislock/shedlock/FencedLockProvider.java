@@ -103,7 +103,7 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
     private SimpleLock acquire(LockConfiguration job) throws InterruptedException {
         try {
             return acquire(job, MIN_TTL);
-        } catch (LockLostException late) {
+        } catch (LockLostException _) {
             return acquire(job, SLOW_LEASE);
         }
     }
@@ -137,7 +137,7 @@ public final class FencedLockProvider implements ExtensibleLockProvider {
         protected void doUnlock() {
             try {
                 hold.closeAfter(until(lockConfiguration.getLockAtLeastUntil(), Duration.ZERO));
-            } catch (LockLostException e) {
+            } catch (LockLostException _) {
                 // The loss is in the log. ShedLock unlocks in a finally block, where an exception would hide the job's
                 // result.
             } catch (LockException e) {

@@ -135,7 +135,7 @@ abstract class Registry {
     private static @Nullable Hold holdOf(FencedLock lock) {
         try {
             return lock.hold();
-        } catch (IllegalMonitorStateException e) {
+        } catch (IllegalMonitorStateException _) {
             return null;
         }
     }
@@ -186,7 +186,7 @@ abstract class Registry {
             return registry.enter(key, ttl, lock -> {
                 try {
                     return lock.tryLock(TimeUnit.MILLISECONDS.convert(waitTime), TimeUnit.MILLISECONDS);
-                } catch (DeadlockException e) {
+                } catch (DeadlockException _) {
                     return false; // The wait would have ended in this way.
                 }
             });

@@ -131,7 +131,7 @@ class RolloutInPoolTest {
     void theLockBelongsToTheCallersThread() throws Exception {
         var callerId = new AtomicLong();
         expectNoOtherTask(() -> {
-            callerId.set(Thread.currentThread().getId());
+            callerId.set(Thread.currentThread().threadId());
             BOTH.getLock("owned").lock(1, HOURS);
         });
         assertTrue(OLD.getLock("owned").isHeldByThread(callerId.get()));
