@@ -16,6 +16,7 @@ import io.github.redislock.Log;
 import io.github.redislock.Proxy;
 import io.github.redislock.Server;
 import io.github.redislock.redisson.RedissonLocks.Stage;
+import java.lang.module.ModuleDescriptor.Version;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -143,6 +144,7 @@ class RolloutTest {
             full.getTopic("news").addListener(String.class, (channel, message) -> {});
             RFencedLock waiter = full.getFencedLock("k");
             assertThrows(RedisTimeoutException.class, () -> waiter.tryLockAndGetToken(15, SECONDS));
+            if (!throwsAfterShortWait()) return;
             String warning = "the wait has ended while Redisson subscribed";
             long before = Log.count(warning);
             eventually("a short wait has warned", () -> {
@@ -153,6 +155,12 @@ class RolloutTest {
             OLD.getLock("k").unlock();
             full.shutdown();
         }
+    }
+
+    /** From 4.9 on, Redisson itself returns null, so the package has no error to turn into a warning. */
+    private static boolean throwsAfterShortWait() {
+        var version = Version.parse(System.getProperty("redisson.version"));
+        return version.compareTo(Version.parse("4.9")) < 0;
     }
 
     /** The key is not that of the other tests, because Redisson's last request can still be under way. */
