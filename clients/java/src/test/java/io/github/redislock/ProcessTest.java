@@ -3,7 +3,6 @@ package io.github.redislock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.IOException;
 import java.nio.file.Files;
@@ -14,12 +13,11 @@ import org.junit.jupiter.api.Test;
 
 @NullUnmarked
 class ProcessTest extends Scene {
-    private Process start(String home, String program) throws IOException {
+    private Process start(String program) throws IOException {
         Process process = new ProcessBuilder(
-                        home + "/bin/java",
+                        System.getProperty("java.home") + "/bin/java",
                         "-XX:TieredStopAtLevel=1",
                         "-XX:ActiveProcessorCount=8",
-                        "-Djdk.tracePinnedThreads=short",
                         "-Djdk.virtualThreadScheduler.parallelism=1",
                         "-Djdk.virtualThreadScheduler.maxPoolSize=1",
                         "-cp",
@@ -35,7 +33,7 @@ class ProcessTest extends Scene {
 
     @Test
     void atShutdownTheHolderHearsFirstAndTheLockOutlastsTheProcess() throws Exception {
-        Process process = start(System.getProperty("java.home"), "slow-shutdown");
+        Process process = start("slow-shutdown");
         assertEquals("held", process.inputReader().readLine());
         Object token = server.holder("k", "token");
         process.toHandle().destroy();
@@ -52,42 +50,34 @@ class ProcessTest extends Scene {
 
     @Test
     void theLockOfMainEndsSoonAfterTheProgram() throws Exception {
-        assertEquals(0, start(System.getProperty("java.home"), "main-ends").waitFor());
+        assertEquals(0, start("main-ends").waitFor());
         assertEquals(1, server.calls("lock.acquire"));
         expectFree("k");
     }
 
     @Test
     void closeEndsTheThreads() throws Exception {
-        assertEquals(
-                "done",
-                start(System.getProperty("java.home"), "threads-end")
-                        .inputReader()
-                        .readLine());
+        assertEquals("done", start("threads-end").inputReader().readLine());
     }
 
-    /** A stopped pool of JDK 25 refuses each wait at once. That of JDK 17 does not. */
+    /** A stopped pool refuses each wait at once. */
     @Test
     void aWaitStaysIdleWhenItsPoolStops() throws Exception {
-        String home = System.getenv().getOrDefault("JAVA_21_HOME", System.getProperty("java.home"));
         assertEquals(
                 List.of("idle", "interrupted"),
-                start(home, "stopped-pool").inputReader().lines().toList());
+                start("stopped-pool").inputReader().lines().toList());
     }
 
-    /** JDK 21 prints each pinned thread. Later ones pin fewer threads, and 17 has no virtual threads. */
+    /** The program prints each wait that has pinned its thread. It plants one as a control. */
     @Test
     void virtualThreadsAreNotPinned() throws Exception {
-        String home = System.getenv()
-                .getOrDefault("JAVA_21_HOME", Runtime.version().feature() >= 21 ? System.getProperty("java.home") : "");
-        assumeTrue(!home.isEmpty(), "set JAVA_21_HOME to a JDK with virtual threads");
         assertEquals(
-                List.of("done"),
-                start(home, "virtual-threads").inputReader().lines().toList());
+                List.of("pinned: control", "done"),
+                start("virtual-threads").inputReader().lines().toList());
         assertEquals("200", server.redis().get("n"));
     }
 
-    /** This holds on each JDK, also where the test above is skipped. */
+    /** A virtual thread that holds a monitor and gets no carrier would stop all who need that monitor. */
     @Test
     void theSourceHasNoMonitor() throws Exception {
         try (var files = Files.walk(Path.of("src/main"))) {

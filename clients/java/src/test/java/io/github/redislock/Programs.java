@@ -1,19 +1,23 @@
 package io.github.redislock;
 
+import io.github.redislock.internal.Blocking;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import jdk.jfr.consumer.RecordedEvent;
+import jdk.jfr.consumer.RecordingStream;
 import org.jspecify.annotations.NullUnmarked;
 
 /** The programs of ProcessTest. The arguments are the name of one, and the address of the server. */
 @NullUnmarked
 final class Programs {
+    private static final CompletableFuture<Boolean> END_OF_PINNED_WAIT = new CompletableFuture<>();
+
     private Programs() {}
 
     public static void main(String[] arguments) throws Exception {
@@ -39,10 +43,45 @@ final class Programs {
         System.in.readAllBytes();
     }
 
-    /** The JVM has one carrier thread, so a virtual thread that waits while it is pinned stops all others. */
     private static void virtualThreads(Locks locks) throws Exception {
-        var threads = (ExecutorService)
-                Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+        try (var recording = new RecordingStream()) {
+            recording.enable("jdk.VirtualThreadPinned").withoutThreshold().withStackTrace();
+            recording.onEvent("jdk.VirtualThreadPinned", event -> {
+                if (isWaitOfPackage(event))
+                    System.out.println("pinned: " + event.getThread().getJavaName());
+            });
+            recording.startAsync();
+            plantPinnedWait();
+            takeTurns(locks);
+            recording.stop();
+        }
+        System.out.println("done");
+    }
+
+    /** The JVM also pins a thread that waits for the loading of a class. */
+    private static boolean isWaitOfPackage(RecordedEvent event) {
+        return event.getStackTrace().getFrames().stream()
+                .anyMatch(frame ->
+                        frame.getMethod().getType().getName().equals(Blocking.class.getName() + "$LatchBlocker"));
+    }
+
+    private static void plantPinnedWait() throws InterruptedException {
+        Thread thread = Thread.ofVirtual().name("control").start(() -> new PinnedWait());
+        for (int look = 0; look < 6000 && thread.getState() != Thread.State.TIMED_WAITING; look++) Thread.sleep(10);
+        END_OF_PINNED_WAIT.complete(true);
+        thread.join();
+    }
+
+    /** The initializer of a class pins its thread. */
+    private static final class PinnedWait {
+        static {
+            Blocking.join(END_OF_PINNED_WAIT);
+        }
+    }
+
+    /** The JVM has one carrier thread, so a virtual thread that waits while it is pinned stops all others. */
+    private static void takeTurns(Locks locks) throws Exception {
+        var threads = Executors.newVirtualThreadPerTaskExecutor();
         var tasks = new ArrayList<Future<?>>();
         for (int caller = 0; caller < 200; caller++) {
             tasks.add(threads.submit(() -> {
@@ -58,7 +97,6 @@ final class Programs {
             }));
         }
         for (Future<?> task : tasks) task.get();
-        System.out.println("done");
     }
 
     /** A thread that spins is never seen asleep many times in a row. */
