@@ -42,7 +42,7 @@ updates:
       maven: { patterns: ["*"] }
 
   # With a limit of 0, only an advisory opens a pull request.
-  # An update of these packages would force it on their users. The benchmarks keep the versions that RESULTS names.
+  # An update of these packages would force it on their users. In the benchmarks, it can change the results.
   - package-ecosystem: gomod
     directories: [/clients/go, /clients/go/redsync, /benches/counter, /benches/etcd, /benches/packages/go]
     schedule: { interval: monthly }

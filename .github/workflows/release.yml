@@ -20,12 +20,17 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
-          go-version-file: clients/go/redsync/go.mod # of the two modules, it needs the newer Go
+          go-version-file: clients/go/go.mod
           cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
+      - run: .github/install-tools
       - run: git config --global --add safe.directory '*'
       - name: Check that the manifests have this repository's address
         shell: bash
@@ -115,12 +120,16 @@ jobs:
       fail-fast: false
       matrix:
         registry: [pypi, crates, maven]
-    runs-on: ubuntu-latest # it has Python, Rust, a JDK and Maven
+    runs-on: ubuntu-latest # it has Python, Rust and Maven
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: actions/download-artifact@v5
         with:
           name: dist
@@ -144,7 +153,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1
+          node-version: 26
       - uses: actions/download-artifact@v5
         with:
           name: dist

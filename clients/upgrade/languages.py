@@ -82,12 +82,8 @@ def test_go(job: Job) -> int:
 
 
 def maven(job: Job, *arguments: str) -> str:
-    if not (shutil.which("javac") and shutil.which("mvn")):
-        job.run(ROOT, "scripts/setup", "default-jdk-headless", "maven")
+    job.run(ROOT, "clients/java/require-tools")
     package = renew(job, "java", "pom.xml", "src/main")
-    # The test of virtual threads needs JDK 21 or newer.
-    for java in Path("/usr/lib/jvm").glob("*-2[1-9]-*/bin/java"):
-        os.environ.setdefault("JAVA_21_HOME", str(java.parents[1]))
     return job.run(package, "mvn", "-B", "-ntp", *arguments, MAVEN_OPTS=f"{os.getenv('MAVEN_OPTS', '')} {BRIEF_JVM}")
 
 

@@ -103,3 +103,9 @@ s/for name in redislock\.__all__} == expected$/for name in redislock.__all__}.it
 
 # TIMING: This test of Go needs its call to begin before a deadline of 1 ms. The deadline is now 200 ms.
 /^func TestSlowGrantsDoNotProlongADeadline/,/^}/ s/(t\.Context(), time\.Millisecond)/(t.Context(), 200*time.Millisecond)/
+
+# ASSERTION: This test of Java expects a warning for an error that Redisson 4.9 does not throw. It checks only the long
+# wait. Today's test checks the warning with the oldest Redisson.
+/void aLongWaitThrowsIfRedissonCannotSubscribeAndAShortOneWarns/,/^    }/ {
+/String warning = /,/^            });/d
+}
