@@ -130,6 +130,8 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
+      - if: matrix.registry == 'crates'
+        run: rustup update stable
       - uses: actions/download-artifact@v5
         with:
           name: dist
