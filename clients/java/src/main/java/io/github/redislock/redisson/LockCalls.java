@@ -65,6 +65,8 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             }
             case "addListener", "addListenerAsync", "removeListener", "removeListenerAsync" ->
                 throw Proxies.unsupported(method, "Hold.lost");
+            case "updateLeaseTime", "updateLeaseTimeAsync", "setLeaseTimeIfNotSet", "setLeaseTimeIfNotSetAsync" ->
+                throw Proxies.unsupported(method, "a lease in lock or tryLock");
             default -> throw Proxies.unsupported(method, "the blocking method or Locks.acquireAsync");
         };
     }

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.redislock.Server;
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -43,6 +44,8 @@ class NewestRedissonTest {
         refused("Locks.acquire", () -> redisson.getNonReentrantLock("k"));
         refused("Locks.acquire", () -> redisson.getNonReentrantFairLock("k"));
         refused("Hold.lost", () -> redisson.getLock("k").removeListener(1));
+        refused("a lease in lock", () -> redisson.getLock("k").updateLeaseTime(Duration.ofSeconds(1)));
+        refused("a lease in lock", () -> redisson.getLock("k").setLeaseTimeIfNotSet(Duration.ofSeconds(1)));
         assertEquals(0, server.redis().dbsize());
     }
 
