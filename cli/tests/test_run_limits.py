@@ -30,8 +30,10 @@ def start_waiter(site: Site, options: str = "") -> Process:
 
 def expect_end(program: Process, within_s: float) -> int:
     program.allow_sleep(within_s)
-    assert not program.lines.empty(), "the program still waits"
-    return program.wait()
+    is_in_time = not program.lines.empty()
+    status = program.wait()  # A hang fails here, so that it does not look like a late end.
+    assert is_in_time, "the program has ended too late"
+    return status
 
 
 def test_a_wait_ends_if_the_address_goes_silent(site: Site, proxy: Proxy) -> None:
