@@ -43,7 +43,7 @@ func TestGuardsAndCommitsWaitWhileTheMasterCountsAsFailed(t *testing.T) {
 	mutex := locks.Mutex("k")
 	ctx := lock(t, t.Context(), mutex)
 	if !failure.seesShards.Load() {
-		t.Skip("this server has no CLUSTER SHARDS")
+		t.Fatal("go-redis has not asked for the health of nodes")
 	}
 
 	calls := map[string]func() error{

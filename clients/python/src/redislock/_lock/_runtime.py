@@ -92,7 +92,7 @@ class Runtime[M: Member]:
     def pool(self, key: bytes, purpose: Purpose) -> ThreadPool:
         """Pools are separate, so that neither requests nor a silent master delay the extension of other leases."""
         name = (self.router.topology.last(key), purpose)
-        # `setdefault` gives all threads the same pool. `get` only saves making one each time.
+        # `setdefault` gives all threads the same pool. `get` avoids creating an unused pool in each call.
         return self._pools.get(name) or self._pools.setdefault(name, ThreadPool())
 
     def close(self) -> None:
