@@ -12,7 +12,6 @@ from scene import (
     EXTENDED,
     LONG,
     NOTICE_S,
-    USUAL,
     Scene,
     acquire,
     expect_crowd,
@@ -100,7 +99,7 @@ def test_release_finds_an_unheard_loss(scene: Scene, command: str) -> None:
 @pytest.mark.setups("cluster", "single", "sentinel", "distant")
 def test_several_keys(scene: Scene) -> None:
     keys = "{k}a", "{k}b"
-    worker = scene.worker(",".join(keys), ttl=USUAL)
+    worker = scene.worker(",".join(keys), ttl=LONG)
     acquire(worker, key="{k}a,{k}b,{k}a", ttl=EXTENDED, cooldown=7000)
     token = scene.hold("{k}a")["token"]
     scene.expect_extension("{k}b")

@@ -7,7 +7,6 @@ KEY = "seat:42"
 BROKEN = "broken"  # stands for the reply of a command whose connection has ended
 NEXT = "+next"  # ends the message that a waiter has become first, and the channel that asks for it
 ERRORS = {
-    "ERR": "syntax error",
     "LOADING": "the dataset is not in memory yet",
     "MISCONF": "the server cannot save",
     "NOPERM": "this user may not run the command",

@@ -61,9 +61,7 @@ class Server:
     def reply_to(self, command: Command) -> str:
         if self.fault == "QUARANTINE" and command.verb == "ACQUIRE":
             return "nil" if command.option("QUEUE") else self.fault
-        if self.fault == "ERR" and command.block:  # A module before 0.4.0 refuses BLOCK with NOTIFY.
-            return self.fault
-        if self.fault not in ("", "gone", "QUARANTINE", "ERR"):
+        if self.fault not in ("", "gone", "QUARANTINE"):
             return self.fault
         if command.verb == "ACQUIRE":
             return "nil" if self.is_taken else TOKEN

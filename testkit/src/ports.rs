@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const TABLE: &str = include_str!("../../tests/ports.txt");
 
-/// The most ports that one program uses. The tests of earlier releases reserve blocks of the same
-/// size in the same way, so they can run beside today's.
+/// The most ports that one program uses.
 pub const MAX_BLOCK_PORTS: usize = 1_000;
 
 /// A row of the table.

@@ -316,7 +316,7 @@ fn without_lock_stats_the_script_exports_info_and_causes_no_error() {
     let mut admin = server.client();
     let script = script();
     let fields = exported(&mut admin, &script, "redislock_");
-    // A module before 0.3.0 does not know the command.
+    // A server without the module does not know the command.
     let unknown = script.replace("LOCK.STATS", "LOCK.UNKNOWN");
     for (rules, script) in [
         ("+eval +info", &script),

@@ -20,10 +20,9 @@ def run(*command: str, **variables: str) -> subprocess.CompletedProcess[str]:
 
 
 @cache
-def collect(*arguments: str, **variables: str) -> frozenset[str]:
+def collect(**variables: str) -> frozenset[str]:
     """Returns the runs of the harness, such as `test_failover[sentinel-first]`."""
-    command = "scripts/conformance", "worker", *arguments
-    done = run(*command, PYTEST_ADDOPTS="--collect-only", SERVERS="first second", **variables)
+    done = run("scripts/conformance", "worker", PYTEST_ADDOPTS="--collect-only", SERVERS="first second", **variables)
     assert done.returncode == 0, done.stdout + done.stderr
     return frozenset(re.findall(r"::(test_.*)", done.stdout))
 
@@ -38,15 +37,7 @@ def harness_source() -> str:
 
 def test_each_scenario_runs_in_a_merge_or_in_the_load_test() -> None:
     written = set(re.findall(r"^def (test_\w+)", harness_source(), re.MULTILINE))
-    for_pipeliner = {name for name in written if name.startswith("test_pipeliner_")}
-    assert scenarios(collect(TIER="merge") | collect(LOAD="1")) == written - for_pipeliner
-    assert scenarios(collect("pipeliner=1") | collect("pipeliner=1", LOAD="1")) >= for_pipeliner
-
-
-def test_the_pipeliner_runs_the_scenarios_for_one_server() -> None:
-    runs = collect("pipeliner=1", LOAD="1")
-    assert {"test_jobs_in_a_restart[single-first]", "test_storm[single-first-1]"} <= runs
-    assert all(re.search(r"\[(single|distant)-", name) for name in runs)
+    assert scenarios(collect(TIER="merge") | collect(LOAD="1")) == written
 
 
 def test_a_merge_has_a_crash_and_a_cut_zone_but_no_timed_scenario() -> None:

@@ -45,13 +45,9 @@ fn a_reset_keeps_the_present_holders_and_the_counters_of_info() {
     assert_eq!(at.client.info("redislock_grants_at_once"), "2");
 }
 
-/// Released versions refuse to start with a setting that they do not know.
 #[test]
-fn config_rewrite_writes_the_patterns_only_if_there_are_any() {
+fn config_rewrite_keeps_the_patterns() {
     let mut server = Server::start();
-    server.client().say("CONFIG REWRITE");
-    let written = std::fs::read_to_string(server.conf_path()).expect("redis.conf");
-    assert!(!written.contains("stats-patterns"), "{written}");
     server.client().call(&["CONFIG", "SET", "redislock.stats-patterns", "a:* b:*"]);
     server.client().say("CONFIG REWRITE");
     server.kill();

@@ -35,7 +35,7 @@ fn grants_are_confirmed_with_and_without_io_threads() {
 #[test]
 fn a_replica_does_not_write_to_a_connection_that_an_io_thread_owns() {
     for threads in ["io-threads 1", "io-threads 4"] {
-        // This master asks for no reports, like the master of an older release.
+        // Without confirmed grants, the master asks for no reports.
         let server = Server::start();
         let replica = replica_of(&server, &with_threads(threads));
         let mut master = server.client();

@@ -86,7 +86,7 @@ fn damaged_commands_are_refused_one_by_one_and_logged() {
     server.assert_healthy();
 }
 
-/// Older masters send this command to get a report from their replicas.
+/// The AOF of a replica can have this command from a master of 0.1.0.
 #[test]
 fn an_end_without_a_key_leaves_a_key_with_an_empty_name_alone() {
     let mut server = Server::with(&ALWAYS);
