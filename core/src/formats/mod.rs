@@ -1,4 +1,5 @@
-//! What files and the replication stream contain. Later releases must read all of it.
+//! What files and the replication stream contain. Each later release must read the files,
+//! and the next one also the stream.
 
 pub(crate) mod messages;
 pub(crate) mod position;
