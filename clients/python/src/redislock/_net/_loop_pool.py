@@ -87,7 +87,7 @@ class LoopPool:
     async def _is_sound(self, connection: Connection) -> bool:
         """An unused connection has nothing to read, unless the server has closed it."""
         try:
-            # Older versions of the libraries have only the second name.
+            # redis-py 6 and valkey-py 6 have only the second name.
             can_read = getattr(connection.raw, "can_read", None) or connection.raw.can_read_destructive
             return not await can_read()
         except asyncio.CancelledError:
