@@ -31,7 +31,7 @@ function newDriver(client: RedisClient): Driver {
     if ('isOpen' in client && 'destroy' in client) return nodeRedisDriver(client as unknown as NodeRedis);
     const isOlderVersion = 'status' in client || 'isOpen' in client;
     if (isOlderVersion) {
-      throw new TypeError(`Locks needs version 5 or newer of ioredis or node-redis. ${FOR_TESTS}`);
+      throw new TypeError(`Locks needs ioredis 5.5, node-redis 5 or newer. ${FOR_TESTS}`);
     }
   }
   if (typeof client === 'object' && client !== null && 'getMasterNode' in client) {

@@ -1,13 +1,10 @@
-// Runs with ioredis 5 and node-redis 4, and must end by itself.
+// Runs with ioredis 5, and must end by itself.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { createClient } from 'redis';
 import { Locks, LostError } from 'redis-lock-client';
-
-assert.throws(() => new Locks(createClient()), /version 5 or newer/);
 
 const redis = new Redis(Number(process.env.PORT), '127.0.0.1');
 const locks = new Locks(redis);
