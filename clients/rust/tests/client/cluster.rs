@@ -32,9 +32,9 @@ async fn a_waiter_leaves_a_master_that_hangs() {
     master.signal("CONT");
 }
 
-/// Earlier versions of docs/OPERATIONS.md allow neither SSUBSCRIBE nor CLUSTER SLOTS.
+/// These users may run neither SSUBSCRIBE nor CLUSTER SLOTS.
 #[tokio::test(flavor = "multi_thread")]
-async fn users_with_earlier_acl_rules_wait_and_hear_of_a_loss() {
+async fn users_with_narrow_acl_rules_wait_and_hear_of_a_loss() {
     let (server, mut client) = alone();
     let commands = "+lock.acquire +lock.extend +lock.release +lock.fence";
     for (rules, ttl) in [("", SHORT), ("&*:grants:* +subscribe +client|tracking", LONG)] {

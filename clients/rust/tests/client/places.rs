@@ -15,10 +15,10 @@ use redis::sentinel::{
     SentinelClient, SentinelClientBuilder, SentinelNodeConnectionInfo, SentinelServerType,
 };
 use redis::{
-    AsyncConnectionConfig, Cmd, ConnectionAddr, ConnectionInfo, ConnectionLike, FromRedisValue,
-    IntoConnectionInfo, RedisConnectionInfo, RedisFuture, RedisResult,
+    AsyncConnectionConfig, Cmd, ConnectionAddr, ConnectionLike, FromRedisValue, IntoConnectionInfo,
+    RedisConnectionInfo, RedisFuture, RedisResult,
 };
-use redis_lock_client::{Client, ErrorKind};
+use redis_lock_client::{Client, ErrorKind, IntoAddress};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use tokio::runtime::Runtime;
@@ -71,7 +71,7 @@ fn expect_same_place(locks: &Client, own: &mut dyn ConnectionLike) -> Outcome {
     Ok(())
 }
 
-fn expect_followed(address: impl IntoConnectionInfo + Clone) -> Outcome {
+fn expect_followed(address: impl IntoAddress + IntoConnectionInfo + Clone) -> Outcome {
     let mut own = redis::Client::open(address.clone())?.get_connection()?;
     expect_same_place(&Client::open(address)?, &mut own)
 }
@@ -88,18 +88,11 @@ fn unix_socket() -> Outcome {
     expect_followed(format!("unix://{path}?db=2"))
 }
 
-fn own_type_of_address_with_tcp_settings() -> Outcome {
-    #[derive(Clone)]
-    struct Mapped(u16);
-    impl IntoConnectionInfo for Mapped {
-        fn into_connection_info(self) -> RedisResult<ConnectionInfo> {
-            let server = ("127.0.0.1", self.0).into_connection_info()?;
-            let server = server.set_tcp_settings(TcpSettings::default().set_user_timeout(WAIT));
-            Ok(server.set_redis_settings(RedisConnectionInfo::default().set_db(2)))
-        }
-    }
+fn connection_info_with_tcp_settings() -> Outcome {
     let server = Server::start();
-    expect_followed(Mapped(server.port()))
+    let address = ("127.0.0.1", server.port()).into_connection_info()?;
+    let address = address.set_tcp_settings(TcpSettings::default().set_user_timeout(WAIT));
+    expect_followed(address.set_redis_settings(RedisConnectionInfo::default().set_db(2)))
 }
 
 fn sentinel_of(master: &Server, settings: &[&str]) -> Sentinel {
@@ -157,7 +150,7 @@ fn all_commands_go_where_those_of_the_program_go() {
     let ways: [(_, fn() -> Outcome); 6] = [
         ("URL", database_in_the_url),
         ("socket", unix_socket),
-        ("own type", own_type_of_address_with_tcp_settings),
+        ("own type", connection_info_with_tcp_settings),
         ("sentinel", database_behind_a_sentinel_on_a_unix_socket),
         ("builder", database_in_the_builder_of_a_sentinel_client),
         ("cluster", database_of_a_cluster),
