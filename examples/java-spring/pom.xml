@@ -17,7 +17,7 @@
     <dependency>
       <groupId>io.github.redis-lock</groupId>
       <artifactId>redis-lock-client</artifactId>
-      <version>0.9.0</version>
+      <version>0.10.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
