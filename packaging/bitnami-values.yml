@@ -33,7 +33,7 @@ replica:
   podAntiAffinityPreset: soft
   initContainers:
     - name: redis-lock
-      image: registry.example/redis-lock:0.9.0 # the Debian variant, in your registry
+      image: registry.example/redis-lock:0.10.0 # the Debian variant, in your registry
       command: [install, -m, "755", -t, /redis-lock]
       args:
         - /usr/local/lib/redis-lock/libredis_lock.so
