@@ -3,7 +3,7 @@
 use super::group::{Node, join};
 use crate::support::{Stream, eventually, until};
 use redis::Value;
-use redis_lock_core::{Answer, Content, Message, Summary};
+use redis_lock_core::{Answer, Content, Details, Message, Summary};
 
 /// Reads the next question and the secret from a replication stream.
 fn question(stream: &mut Stream) -> (u128, Vec<u8>) {
@@ -18,8 +18,8 @@ fn question(stream: &mut Stream) -> (u128, Vec<u8>) {
 /// Answers like two replicas without a gap. Returns whether the filter has taken the answers.
 fn answer(node: &mut Node, question: u128, secret: &[u8]) -> bool {
     let replies = [1, 2].map(|nonce| {
-        let answer =
-            Answer { question, nonce, content: Content::Summary(Summary::default(), None) };
+        let content = Content::Summary(Summary::default(), Some(Details::default()));
+        let answer = Answer { question, nonce, content };
         let key = [b"{redislock}:", &answer.encode()[..], secret].concat();
         node.admin.try_call(&[&b"RESTORE"[..], &key, b"0", b"no dump"])
     });

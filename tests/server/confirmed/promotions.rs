@@ -1,7 +1,7 @@
 //! A promoted replica grants locks as soon as the other replica follows it.
 
 use super::{SETTINGS, Trio, confirmed, granted};
-use crate::support::{Client, Server, Stream, eventually, in_a_row, now, until};
+use crate::support::{Client, Server, Stream, eventually, in_a_row, now, replica_of, until};
 
 fn refusal(client: &mut Client) -> String {
     client.error_of("LOCK.ACQUIRE probe prober 1000")
@@ -119,16 +119,22 @@ fn a_joined_server_does_not_confirm_a_grant_that_waits() {
     assert_eq!(old.acquire("k", "carol", 30_000), None);
 }
 
-/// Replicas of all releases log an error if LOCK._END names a key of another type.
 #[test]
-fn a_question_names_no_key_of_a_user() {
+fn a_question_leaves_a_users_key_of_the_same_name_alone() {
     let server = Server::with(&SETTINGS);
     let mut master = server.client();
-    let taken = ["", "{redislock}:0", "{redislock}:1"];
-    taken.iter().for_each(|key| drop(master.call(&["SET", key, "mine"])));
+    master.say("SET {redislock}:0 mine");
     let mut stream = Stream::of(server.port());
     let question = eventually("the question", || {
         stream.heard(&mut master).into_iter().find(|command| command.starts_with("LOCK._END"))
     });
-    assert_eq!(question, "LOCK._END {redislock}:2 1");
+    assert_eq!(question, "LOCK._END {redislock}:0 1");
+    drop(stream);
+
+    let replicas = [(); 2].map(|()| replica_of(&server, &SETTINGS));
+    until("the replicas have answered", || master.info("redislock_quarantine_cause") == "none");
+    for server in replicas.iter().chain([&server]) {
+        assert_eq!(server.client().text("GET {redislock}:0"), "mine");
+        assert!(!server.log().contains("CRITICAL"));
+    }
 }
