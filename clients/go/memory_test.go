@@ -156,8 +156,11 @@ func TestMemoryGuardEncodesAsGoRedisDoes(t *testing.T) {
 	if locks.Guard(t.Context(), "k", mutex.Token(), "SET", "n", struct{}{}).Err() == nil {
 		t.Error("a struct was accepted")
 	}
-	locks.Guard(t.Context(), "k", mutex.Token(), "RPUSH", "n", true, nil, time.Second)
-	if !reflect.DeepEqual(locks.Writes(), [][]string{{"RPUSH", "n", "1", "", "1000000000"}}) {
+	if locks.Guard(t.Context(), "k", mutex.Token(), "EXPIRE", "n", time.Second).Err() == nil {
+		t.Error("a Duration was accepted")
+	}
+	locks.Guard(t.Context(), "k", mutex.Token(), "RPUSH", "n", true, nil)
+	if !reflect.DeepEqual(locks.Writes(), [][]string{{"RPUSH", "n", "1", ""}}) {
 		t.Error(locks.Writes())
 	}
 }
