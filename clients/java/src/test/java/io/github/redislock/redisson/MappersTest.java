@@ -32,7 +32,7 @@ class MappersTest {
             Stage.SAME_KEY, List.of("k"));
 
     @AutoClose
-    private final Server server = new Server("rename-command PSETEX hidden");
+    private final Server server = new Server("rename-command SET hidden");
 
     /** Has the module, so that only the comparison of the databases can refuse it. */
     @AutoClose
@@ -74,7 +74,7 @@ class MappersTest {
 
     /** The comparison of the databases needs the command that the server has renamed. */
     private void expectOnly(String right, String wrong, Config config, String prefix) {
-        config.setCommandMapper(name -> name.equalsIgnoreCase("PSETEX") ? "hidden" : name);
+        config.setCommandMapper(name -> name.equalsIgnoreCase("SET") ? "hidden" : name);
         RedissonClient redisson = Redisson.create(config);
         try (Locks same = Locks.connect(right);
                 Locks other = Locks.connect(wrong)) {
