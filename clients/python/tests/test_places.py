@@ -26,6 +26,7 @@ from redislock._net import _detours
 LIBRARIES: list[Any] = [redis, redis.asyncio, valkey, valkey.asyncio]
 ALIAS = "localhost"  # another name of HOST
 Address = tuple[str, int]
+needs_redis_7 = pytest.mark.skipif(redis.VERSION < (7,), reason="redis-py 6 lacks this feature")
 
 
 @pytest.fixture(autouse=True)
@@ -245,7 +246,7 @@ def test_the_exit_follows_the_map(setup: Single, run: Run) -> None:
 
 class AsksOtherwise(redis.Sentinel):
     def discover_master(self, service_name: str) -> Address:
-        state: Any = self.sentinels[0].sentinel_master(service_name)
+        state: Any = self.sentinels[0].execute_command("SENTINEL MASTER", service_name)
         return state["ip"], state["port"]
 
 
@@ -416,6 +417,7 @@ def test_a_lock_needs_no_pool_of_the_client(server: Server) -> None:
         locks.acquire("k").release()
 
 
+@needs_redis_7
 def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFixture, monkeypatch: Any) -> None:
     """Only Redis Enterprise sends MOVING, so the test calls the library's handler."""
 
@@ -445,6 +447,7 @@ def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFix
     assert not warnings(caplog)
 
 
+@needs_redis_7
 @pytest.mark.parametrize("library", ["redis", "redis.asyncio"])
 def test_a_client_of_several_databases_is_refused(library: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pybreaker", MagicMock(CircuitBreakerListener=object))  # an optional dependency
