@@ -21,7 +21,7 @@ pub(crate) const POLL: Duration = Duration::from_millis(50);
 /// The interval at which a subscription is checked. A client at rest checks it at its next request.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How long the client stops requesting a topic that the server has refused. An operator may change
-/// the permissions, or upgrade the module.
+/// the permissions.
 const SUSPENSION: Duration = Duration::from_secs(60);
 
 /// The kind of notifications that an owner requests. A server can refuse each kind.
