@@ -82,7 +82,7 @@ def test_only_a_known_refusal_means_not_run(site: Site, holder: Holder) -> None:
     assert refusals.seen == len(outcomes)
 
     proxy.rewrite = lambda words: [words[0].replace(b"COMMIT", b"UNKNOWN"), *words[1:]]
-    assert "too old?" in ask(alice, f"commit {INCR}", "error")
+    assert "loaded redis-lock?" in ask(alice, f"commit {INCR}", "error")
     proxy.refuse()
     ask(alice, "guard GET data", "error")  # Only now does the client know that its connection has gone.
     assert "was not sent" in ask(alice, f"commit {INCR}", "error")
