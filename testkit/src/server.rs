@@ -167,9 +167,7 @@ impl Server {
         command.current_dir(self.directory()).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("a file")).stderr(log);
         let process = Process::start(&mut command);
-        if self.config.may_pause {
-            pauses::start(&process);
-        }
+        pauses::start(&process);
         self.process = Some(process);
     }
 

@@ -50,7 +50,7 @@ fn a_change_is_an_event_and_is_counted() {
 }
 
 /// Makes each kind of change on a key of its own.
-pub fn change_all(client: &mut Client) {
+fn change_all(client: &mut Client) {
     for (key, from, to) in
         [("down", "", "SHARED"), ("up", "SHARED", ""), ("limit", "LIMIT 2", "LIMIT 3")]
     {
@@ -64,7 +64,7 @@ pub fn change_all(client: &mut Client) {
 }
 
 /// Returns the modes, owners and tokens of the keys of [`change_all`].
-pub fn holds(client: &mut Client) -> Vec<String> {
+fn holds(client: &mut Client) -> Vec<String> {
     let describe = |key| {
         let info = client.lock_info(key);
         let holds =

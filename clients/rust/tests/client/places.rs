@@ -150,7 +150,7 @@ fn all_commands_go_where_those_of_the_program_go() {
     let ways: [(_, fn() -> Outcome); 6] = [
         ("URL", database_in_the_url),
         ("socket", unix_socket),
-        ("own type", connection_info_with_tcp_settings),
+        ("ConnectionInfo", connection_info_with_tcp_settings),
         ("sentinel", database_behind_a_sentinel_on_a_unix_socket),
         ("builder", database_in_the_builder_of_a_sentinel_client),
         ("cluster", database_of_a_cluster),
