@@ -1,5 +1,5 @@
-//! What files and the replication stream contain. Each later release must read the files,
-//! and the next one also the stream.
+//! Defines the formats of the files and of the replication stream. Each later release must read
+//! the files. Only the next release must read the stream.
 
 pub(crate) mod messages;
 pub(crate) mod position;
