@@ -1,43 +1,27 @@
-//! A server with an `allkeys-*` policy can evict held locks. The module cannot prevent that. It makes
-//! an eviction less likely, and warns of it.
+//! A server can evict held locks, and the module cannot prevent that. The holder then loses its lock,
+//! but its hold is only forgotten, so the key stays closed.
 
-use crate::server::api::{Flags, Level, log};
-use crate::server::global::Global;
-use crate::server::{Context, Key};
+use crate::server::api::Flags;
+use crate::server::{Context, Key, Name};
 use crate::state;
-use redis_lock_core::{BootTime, Millis};
+use redis_lock_core::{Effect, Engine, Event, KeyRef, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const TIME_BETWEEN_WARNINGS: Millis = Millis::new(60_000);
-
-const CURE: &str = "Set maxmemory-policy to noeviction, or keep the locks on another server";
-
+/// Whether the policy is `allkeys-*`, and so evicts keys without a TTL, such as locks.
+static IS_ALLKEYS: AtomicBool = AtomicBool::new(false);
 /// Whether the policy is `allkeys-lfu`.
 static IS_LFU: AtomicBool = AtomicBool::new(false);
 
-static NEXT_WARNING: Global<BootTime> = Global::new(BootTime::ZERO);
-
-/// Reads INFO, because an operator can rename CONFIG.
-fn policy(ctx: Context<'_>) -> String {
-    ctx.server_info(c"memory", c"maxmemory_policy").unwrap_or_default()
-}
-
 /// Reads the policy, at the start and after each CONFIG SET.
 pub fn read_policy(ctx: Context<'_>) {
-    IS_LFU.store(policy(ctx) == "allkeys-lfu", Ordering::Relaxed);
+    // INFO works even if an operator has renamed CONFIG.
+    let policy = ctx.server_info(c"memory", c"maxmemory_policy").unwrap_or_default();
+    IS_ALLKEYS.store(policy.starts_with("allkeys"), Ordering::Relaxed);
+    IS_LFU.store(policy == "allkeys-lfu", Ordering::Relaxed);
 }
 
-/// Returns whether the policy evicts keys without a TTL, such as locks.
-pub fn policy_evicts_locks(ctx: Context<'_>) -> bool {
-    policy(ctx).starts_with("allkeys")
-}
-
-/// Logs a warning if the policy can evict locks.
-pub fn warn_of_policy(ctx: Context<'_>) {
-    if policy_evicts_locks(ctx) {
-        let text = "maxmemory-policy can evict held locks, which can then get a second holder";
-        log(Level::Warning, &format!("{text}. {CURE}"));
-    }
+pub fn policy_evicts_locks() -> bool {
+    IS_ALLKEYS.load(Ordering::Relaxed)
 }
 
 /// Makes `allkeys-lfu` prefer other keys to this lock. It would evict a new and idle key first.
@@ -47,40 +31,21 @@ pub fn protect(key: &Key<'_>) {
     }
 }
 
-/// Logs a warning if the server is probably evicting the lock whose key it removes now.
-///
-/// The server does not tell a data type why it removes a key. A keyspace event would say so, but a
-/// subscription slows down each eviction of other data. The server evicts while it is above its
-/// limit, and is usually below that limit when it runs a client's DEL.
-pub fn on_removal() {
-    let flags = Flags::of_server();
-    if !flags.can_evict() || !flags.is_out_of_memory() || flags.is_loading() {
-        return;
-    }
-    if NEXT_WARNING.with(|next| take_turn(next, state::boot_now())) {
-        let text = "a held lock was probably evicted, and can get a second holder";
-        log(Level::Warning, &format!("{text}. {CURE}. This warning comes at most once a minute"));
+/// The server does not tell a data type why it removes a key. Only this event says so, just after.
+pub fn on_eviction(ctx: Context<'_>, name: Name<'_>) {
+    if state::read(Engine::awaits_eviction) {
+        state::inform(Event::Evicted(KeyRef { db: ctx.db(), key: name.bytes(), lock: None }));
     }
 }
 
-/// Returns whether a warning is due, and then postpones the next one.
-fn take_turn(next: &mut BootTime, now: BootTime) -> bool {
-    let is_due = *next <= now;
-    if is_due {
-        *next = now.after(TIME_BETWEEN_WARNINGS);
-    }
-    is_due
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{BootTime, Millis, take_turn};
-
-    #[test]
-    fn lasting_evictions_get_a_warning_each_minute() {
-        let mut next = BootTime::ZERO;
-        let at = |second: u64| BootTime::ZERO.after(Millis::new(second * 1_000));
-        let warned = (5..130).filter(|second| take_turn(&mut next, at(*second)));
-        assert_eq!(Vec::from_iter(warned), [5, 65, 125]);
+/// A replica gets a DEL for an eviction. It assumes that its master has the same policy, and takes
+/// each removal of a lock for an eviction. `removal` is the engine's output for that removal.
+pub fn on_removal(removal: &Output) {
+    if !state::is_master()
+        && policy_evicts_locks()
+        && !Flags::of_server().is_loading()
+        && let Some(Effect::Key { db, key }) = removal.effects.first()
+    {
+        state::inform(Event::Evicted(KeyRef { db: *db, key, lock: None }));
     }
 }

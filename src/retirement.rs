@@ -42,7 +42,7 @@ pub fn progress() -> &'static str {
     };
     if !is_on() {
         "off"
-    } else if count() > 0 || state::read(has_waiters) {
+    } else if count() > 0 || state::read(Engine::forgotten) > 0 || state::read(has_waiters) {
         "locks"
     } else if data_type::saves_token() && !omits_empty_data() {
         "restart"

@@ -38,6 +38,16 @@ pub enum Refusal {
     /// The server grants no more locks.
     #[error("RETIRED this server grants no more locks: redislock.retire is yes")]
     Retired,
+    /// The server cannot write its lease file.
+    #[error(
+        "MISCONF redislock cannot write its lease file, so a restart could give this lock a second \
+         holder. Give the server a writable dir with free space, or set \
+         redislock.allow-second-holder yes. The server log names the cause"
+    )]
+    NoLeaseFile,
+    /// The lease file has failed while it got a change that may have weakened the hold.
+    #[error("UNBLOCKED the change has not reached the lease file: repeat the request")]
+    Unstored,
     /// No tokens are left.
     #[error("ERR no fencing tokens are left: the clock of a server was far in the future")]
     NoTokens,

@@ -20,6 +20,8 @@ pub struct Settings {
     /// `redislock.quarantine`: whether the server grants no locks while locks from another master
     /// or an earlier run may still be held.
     pub timed_quarantine: bool,
+    /// Whether the server keeps no lease file, forgets no holds, and has no timed quarantine.
+    pub allow_second_holder: bool,
     /// Whether a client hears of a grant only after a replica has received the grant.
     pub confirm_grants: bool,
     /// Whether the server grants no more locks, so that an operator can remove the module.
@@ -28,6 +30,13 @@ pub struct Settings {
     pub max_ttl: Millis,
     /// Whether the server is part of a cluster.
     pub is_cluster: bool,
+}
+
+impl Settings {
+    /// Returns whether `redislock.quarantine` is in effect.
+    pub fn has_timed_quarantine(&self) -> bool {
+        self.timed_quarantine && !self.allow_second_holder
+    }
 }
 
 impl Default for Settings {
@@ -39,6 +48,7 @@ impl Default for Settings {
             deadlock_check: true,
             replicate_queue: false,
             timed_quarantine: false,
+            allow_second_holder: false,
             confirm_grants: false,
             retire: false,
             max_ttl: Millis::new(24 * 3_600_000),

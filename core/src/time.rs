@@ -1,5 +1,7 @@
 //! Clock readings and durations.
 
+use serde::{Deserialize, Serialize};
+
 /// A duration in whole milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(u64);
@@ -23,7 +25,9 @@ impl Millis {
 
 /// A reading of the boot clock in nanoseconds. The boot clock never jumps, and it keeps running
 /// while the machine is suspended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct BootTime(u64);
 
 const NS_PER_MS: u64 = 1_000_000;

@@ -86,7 +86,10 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if let Some(quarantine) = state::read(|engine| engine.quarantine_of_commits(now)) {
         return Err(Error::Refused(Refusal::Quarantine(quarantine)));
     }
-    guarded::check_token(ctx, lock, token)?;
+    let at = guarded::check_token(ctx, lock, token)?;
+    if footprint.has_write {
+        guarded::count_write(at, token);
+    }
 
     let batch = Rc::new(Batch::default());
     let Some(needed) = needed else {

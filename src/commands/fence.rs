@@ -1,7 +1,7 @@
 //! `LOCK.FENCE`
 
 use super::arguments::{Arguments, KEY};
-use super::dispatch;
+use super::{dispatch, guarded};
 use crate::error::Error;
 use crate::server::api::Access;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
@@ -44,6 +44,10 @@ fn fence(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         None => engine.lowest_token(now, &at).map(|token| token.get() as i64),
     });
     if let Some(number) = live {
+        // A script checks a token before it writes.
+        if let Some(token) = token.filter(|_| ctx.flags().is_script()) {
+            guarded::count_write(at, token);
+        }
         return Ok(Reply::Integer(number));
     }
     dispatch::check_loss_is_sure(now)?;

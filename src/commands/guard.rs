@@ -52,7 +52,10 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         return Err(Error::GuardedCommand(guarded::why_not_plain(ctx, command)));
     };
     check_keys(ctx, key, words, access)?;
-    guarded::check_token(ctx, key, token)?;
+    let at = guarded::check_token(ctx, key, token)?;
+    if access == Access::Write {
+        guarded::count_write(at, token);
+    }
     ctx.run_for_client(command, &words[1..], access).map_err(|reason| match reason {
         NoReply::NotRun => Error::TryAgain,
         NoReply::WrongType => Error::WrongType,

@@ -6,7 +6,7 @@ use crate::server::api::Access;
 use crate::server::call::{Invalid, Keys};
 use crate::server::{Context, Name};
 use crate::{counters, state};
-use redis_lock_core::Token;
+use redis_lock_core::{Engine, Event, FileEvent, FileState, KeyRef, Token};
 
 /// Fails unless this server can tell whether a token is live.
 #[inline(always)]
@@ -20,20 +20,30 @@ pub fn check_role() -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails unless the token is live.
+/// Fails unless the token is live. Returns the key with its lock.
 // With two callers, the compiler would not inline this, and LOCK.GUARD would get slower.
 #[inline(always)]
-pub fn check_token(ctx: Context<'_>, lock: Name<'_>, token: Token) -> Result<(), Error> {
-    let is_live = {
-        let at = dispatch::open(ctx, &[lock], Access::Read)?.keys[0];
-        state::read(|engine| engine.is_live(state::boot_now(), &at, token))
-    };
-    if !is_live {
+pub fn check_token<'call>(
+    ctx: Context<'call>,
+    lock: Name<'call>,
+    token: Token,
+) -> Result<KeyRef<'call>, Error> {
+    let at = dispatch::open(ctx, &[lock], Access::Read)?.keys[0];
+    if !state::read(|engine| engine.is_live(state::boot_now(), &at, token)) {
         dispatch::check_loss_is_sure(state::boot_now())?;
         counters::count_stale_guard();
         return Err(Error::Stale(token));
     }
-    Ok(())
+    Ok(at)
+}
+
+/// Records that the owner of a live token is about to write, so that it loses its hold if a
+/// restart loses the write.
+#[inline(always)]
+pub fn count_write(at: KeyRef<'_>, token: Token) {
+    if state::read(Engine::lease_file) == FileState::On {
+        state::inform(Event::File(FileEvent::Write(at, token)));
+    }
 }
 
 /// Returns why a command is not among the plain data commands, or what to use instead.

@@ -133,16 +133,6 @@ impl Flags {
         self.has(raw::REDISMODULE_CTX_FLAGS_AOF)
     }
 
-    /// Returns whether the setting `save` makes the server write snapshots.
-    pub fn has_snapshots(self) -> bool {
-        self.has(raw::REDISMODULE_CTX_FLAGS_RDB)
-    }
-
-    /// Returns whether the server has a memory limit, and a policy that evicts keys.
-    pub fn can_evict(self) -> bool {
-        self.has(raw::REDISMODULE_CTX_FLAGS_EVICT)
-    }
-
     pub fn is_cluster(self) -> bool {
         self.has(raw::REDISMODULE_CTX_FLAGS_CLUSTER)
     }

@@ -2,6 +2,7 @@
 
 use super::state::Engine;
 use crate::containers::bytes::Bytes;
+use crate::formats::lease_file::{Entry, HashedKey};
 use crate::locks::hold::{Hold, Lock, Mode};
 use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::{Token, Tokens};
@@ -83,13 +84,14 @@ impl Engine {
         owner: Option<&[u8]>,
         max: usize,
     ) -> LockInfo {
-        let holds = self.holds_under(at).iter();
-        let mut held_by: Vec<Hold> = holds.filter(|it| now < it.locked_until()).cloned().collect();
+        let forgotten = self.locks.forgotten.of_key(HashedKey::of(at)).map(Entry::cooldown);
+        let holds = self.holds_under(at).iter().cloned().chain(forgotten);
+        let mut held_by: Vec<Hold> = holds.filter(|it| now < it.locked_until()).collect();
         held_by.sort_by_key(|hold| (!hold.is_live(now), hold.token));
         let queue = self.queues.find(at.db, at.key);
         let mode = held_by.iter().map(|hold| hold.mode()).min();
         let holders = held_by.len();
-        held_by.retain(|hold| owner.is_none_or(|owner| *owner == *hold.owner));
+        held_by.retain(|hold| owner.is_none_or(|owner| hold.is_of(owner, None)));
         held_by.truncate(max);
         LockInfo {
             mode,

@@ -29,7 +29,6 @@ struct Fields<'a> {
 
 /// Reads a field that a later release has added at the end of its records. A missing field has its
 /// default value, because the records of older releases end before it.
-#[cfg_attr(not(test), expect(dead_code, reason = "no release has added a field yet"))]
 pub(crate) fn next_field<'a, T: Deserialize<'a> + Default>(rest: &mut &'a [u8]) -> Option<T> {
     if rest.is_empty() {
         return Some(T::default());
@@ -74,14 +73,17 @@ impl Record {
             has_session: hold.options().session.is_some(),
             generation,
         };
-        // To add a field, write `(fields, field)`, and read the field in `decode`.
-        postcard::to_slice(&fields, &mut buffer.0).expect("MAX_RECORD is too small").len()
+        // Most records end before the later fields, which then have their default values.
+        let record = match hold.writes {
+            0 => postcard::to_slice(&fields, &mut buffer.0),
+            writes => postcard::to_slice(&(fields, writes), &mut buffer.0),
+        };
+        record.expect("MAX_RECORD is too small").len()
     }
 
     /// Decodes a record. Returns `None` if the record is corrupt or a value is out of range.
     pub fn decode(bytes: &[u8], now: BootTime) -> Option<Self> {
-        // Read new fields from the rest, with `next_field`.
-        let (fields, _rest) = postcard::take_from_bytes::<Fields<'_>>(bytes).ok()?;
+        let (fields, mut rest) = postcard::take_from_bytes::<Fields<'_>>(bytes).ok()?;
         let in_range = (1..=MAX_OWNER).contains(&fields.owner.len())
             && fields.left_ms <= Millis::MAX.get()
             && fields.cooldown_ms <= Millis::MAX.get();
@@ -95,7 +97,8 @@ impl Record {
             stage: if fields.is_cooling { Stage::Cooling } else { Stage::Live },
         };
         let until = now.after(Millis::new(fields.left_ms));
-        let hold = Hold::new(fields.owner, Token::new(fields.token)?, until, options);
+        let mut hold = Hold::new(fields.owner, Token::new(fields.token)?, until, options);
+        hold.writes = next_field(&mut rest)?;
         Some(Self { hold, generation: fields.generation })
     }
 }
@@ -145,7 +148,9 @@ mod tests {
             stage: if random.bool() { Stage::Live } else { Stage::Cooling },
         };
         let token = Token::new(random.u64(1..=Token::MAX)).expect("in range");
-        Hold::new(&owner, token, NOW.after(left), options)
+        let mut hold = Hold::new(&owner, token, NOW.after(left), options);
+        hold.writes = random.u32(..) >> random.u32(..32);
+        hold
     }
 
     fn encode(record: &Record) -> Vec<u8> {
@@ -160,7 +165,8 @@ mod tests {
         for _ in 0..10_000 {
             let record = Record { hold: random_hold(&mut random), generation: random.u8(..8) };
             let mut bytes = encode(&record);
-            assert_eq!(Record::decode(&bytes, NOW).as_ref(), Some(&record));
+            let decoded = Record::decode(&bytes, NOW).expect("a record");
+            assert_eq!((&decoded, decoded.hold.writes), (&record, record.hold.writes));
             // A newer build may add fields at the end of a record.
             bytes.extend([7, 7]);
             assert_eq!(Record::decode(&bytes, NOW), Some(record));

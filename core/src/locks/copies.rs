@@ -13,7 +13,8 @@ impl Locks {
         if at.lock.and_then(|id| self.get(id)).is_none() {
             at.lock = Some(self.table.add(at.key, self.spaces.for_loading(at.db)));
         }
-        if hold.mode() == Mode::EXCLUSIVE {
+        // A forgotten hold can be beside any other.
+        if hold.mode() == Mode::EXCLUSIVE && !hold.is_forgotten() {
             self.end_all(&at, out, |other| other.owner != hold.owner);
         }
         let is_continued = |old: &Hold| {

@@ -2,6 +2,8 @@
 
 mod channels;
 mod copies;
+mod entries;
+mod forgotten;
 pub(crate) mod hold;
 mod listeners;
 pub(crate) mod removal;

@@ -1,8 +1,8 @@
 //! The locks of each database.
 //!
 //! All locks of a database store the same ID, the *space* of the database. FLUSHDB gives the
-//! database a new ID, and SWAPDB swaps the IDs of two databases, so neither command has to iterate
-//! over the locks.
+//! database a new ID, and SWAPDB swaps the IDs of two databases, so neither command has to change
+//! or free the locks.
 
 use std::collections::BTreeMap;
 

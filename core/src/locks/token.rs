@@ -14,6 +14,7 @@ use std::num::NonZeroU64;
 pub struct Token(NonZeroU64);
 
 impl Token {
+    pub(crate) const FIRST: Self = Self(NonZeroU64::MIN);
     /// The largest token.
     pub const MAX: u64 = (1 << 53) - 1;
 
@@ -133,7 +134,7 @@ impl Tokens {
     /// Returns the largest token that LOCK.EXTEND can set at the time `clock`.
     pub fn max_raise(clock: WallTime) -> Token {
         let number = (steps(clock) + MAX_RAISE.get() * STEPS_PER_MS) * GENERATIONS;
-        Token::new(number.clamp(1, Token::MAX)).unwrap_or(Token(NonZeroU64::MIN))
+        Token::new(number.clamp(1, Token::MAX)).unwrap_or(Token::FIRST)
     }
 
     /// Returns whether the timestamp of a token is at most ten seconds ahead of the clock.

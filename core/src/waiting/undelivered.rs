@@ -76,6 +76,11 @@ impl Undelivered {
         }
     }
 
+    /// Records that no connection will tell the owner of a hold.
+    pub fn abandon(&mut self, (lock, token): HoldId, before: Prior) {
+        self.abandoned.entry(lock).or_default().push((token, before));
+    }
+
     /// Returns a lock that has abandoned holds.
     pub fn next_abandoned(&self) -> Option<LockId> {
         self.abandoned.first_key_value().map(|it| *it.0)

@@ -1,0 +1,58 @@
+//! Requests and settings that concern forgotten holds.
+
+use super::acquire::Acquire;
+use super::state::Engine;
+use crate::locks::hold::{EndReason, Hold, HoldSpec, admits};
+use crate::locks::table::KeyRef;
+use crate::time::Now;
+
+impl Engine {
+    /// Ends the owner's forgotten holds if it has one on each key, and returns the hold that must
+    /// replace them. An owner whose reply was lost in a crash must not wait for itself.
+    #[cold]
+    pub(super) fn resume(&mut self, now: Now, keys: &[KeyRef], it: &Acquire) -> Option<HoldSpec> {
+        let mut spec = it.spec;
+        let mode = spec.options.mode;
+        let find_own = |at| {
+            let holds = self.locks.holds(at);
+            let own = holds.iter().position(|hold| hold.was_of(it.owner) && hold.mode() == mode)?;
+            let is_other = |hold: &&Hold| hold.token != holds[own].token;
+            admits(holds.iter().filter(is_other), mode).then_some(own)
+        };
+        let own: Vec<usize> = keys.iter().map(find_own).collect::<Option<_>>()?;
+        // An unconfirmed grant is taken back, which would free the lock.
+        if self.settings.confirm_grants || self.quarantine(now).is_some() {
+            return None;
+        }
+        for (at, index) in keys.iter().zip(own) {
+            // The owner may count on its earlier lease.
+            spec.ttl = spec.ttl.max(now.boot.until(self.locks.holds(at)[index].until));
+            self.locks.end(at, index, EndReason::CooledDown, &mut self.out);
+        }
+        Some(spec)
+    }
+
+    pub(super) fn on_eviction(&mut self, at: &KeyRef<'_>) {
+        if !self.settings.allow_second_holder {
+            self.locks.on_eviction(at);
+        }
+    }
+
+    /// Ends all that `redislock.allow-second-holder` governs.
+    pub(super) fn allow_second_holder(&mut self, now: Now) {
+        self.role.crash_until = None;
+        self.set_timed_quarantine(None);
+        self.locks.free_forgotten(now.boot);
+    }
+
+    /// Returns the number of holds that a restart or an eviction has taken, and whose keys are
+    /// still closed.
+    pub fn forgotten(&self) -> usize {
+        self.locks.forgotten.len()
+    }
+
+    /// Returns whether [`crate::Event::Evicted`] could concern a lock.
+    pub fn awaits_eviction(&self) -> bool {
+        self.locks.forgotten.has_removed()
+    }
+}

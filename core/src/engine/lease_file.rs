@@ -1,0 +1,133 @@
+//! Keeps the lease file up to date, and refuses what it cannot store.
+
+use super::event::Event;
+use super::extend::Extend;
+use super::state::Engine;
+use crate::formats::lease_file::{LeaseFile, Waits};
+use crate::locks::hold::{EndReason, Prior};
+use crate::locks::table::KeyRef;
+use crate::locks::token::Token;
+use crate::output::{Effect, HoldChange, Output, Reply};
+use crate::refusal::Refusal;
+use crate::restart::ledger::FileState;
+use crate::restart::writer::{Disk, Occasion, Writer};
+use crate::time::{BootTime, Millis, Now};
+use std::io;
+
+/// An event that concerns the lease file. It has no effects.
+#[derive(Clone, Copy, Debug)]
+pub enum FileEvent<'a> {
+    /// The server has loaded its data, and has found the file of its previous run.
+    Found {
+        /// The content of the file.
+        file: &'a LeaseFile,
+        /// Whether the data comes from an AOF.
+        has_aof: bool,
+    },
+    /// The caller has an empty file with this identity. After the next [`Engine::store`], the disk
+    /// has all entries, and the file can replace the old one.
+    Created(Option<u64>),
+    /// The server needs a file, but has none.
+    Missing,
+    /// The server needs no file, because it follows a master, or its settings say so.
+    Off,
+    /// About a second has passed, or the settings have changed.
+    Review,
+    /// The server is about to exit.
+    Exit,
+    /// The owner of this token is about to write.
+    Write(KeyRef<'a>, Token),
+}
+
+impl Engine {
+    pub(super) fn on_file_event(&mut self, now: Now, event: FileEvent<'_>) {
+        match event {
+            FileEvent::Found { file, has_aof } => self.apply_lease_file(now, file, has_aof),
+            FileEvent::Created(identity) => {
+                self.locks.begin_file(FileState::On);
+                self.writer = Writer::new(now.boot, identity);
+                self.locks.ledger.request_store();
+            }
+            FileEvent::Missing => self.give_up_file(FileState::Missing),
+            FileEvent::Off => {
+                self.give_up_file(FileState::Off);
+                self.role.crash_until = None;
+            }
+            FileEvent::Review => self.request_store(Occasion::Review),
+            FileEvent::Exit => self.request_store(Occasion::Exit),
+            FileEvent::Write(at, token) => self.locks.count_write(&at, token),
+        }
+    }
+
+    fn give_up_file(&mut self, state: FileState) {
+        self.locks.begin_file(state);
+        self.writer = Writer::default();
+    }
+
+    fn request_store(&mut self, occasion: Occasion) {
+        self.writer.occasion = Some(occasion);
+        self.locks.ledger.request_store();
+    }
+
+    /// Returns whether the caller must call [`Engine::store`].
+    pub fn has_to_store(&self) -> bool {
+        self.locks.ledger.is_due()
+    }
+
+    /// Writes the changes of the latest step into the lease file. The caller does this before it
+    /// carries out the step's effects. After an error, it calls [`Engine::refuse_unstored`].
+    #[inline]
+    pub fn store(&mut self, now: BootTime, disk: &mut impl Disk) -> io::Result<()> {
+        let role = &self.role;
+        let running = |end: Option<BootTime>| end.filter(|end| now < *end).unwrap_or_default();
+        let waits = || Waits {
+            crash_until: running(role.crash_until),
+            quarantine_until: running(role.timed_quarantine_until),
+            old_master_until: running(role.old_master_until),
+        };
+        self.writer.store(now, &mut self.locks.ledger, self.tokens.stored().largest, waits, disk)
+    }
+
+    /// Gives up the file, and corrects the output of a step that [`Engine::store`] has failed to
+    /// store. No client may hear of a lease that a restart would forget.
+    #[cold]
+    pub fn refuse_unstored(&mut self, event: &Event<'_>, output: &mut Output) {
+        self.give_up_file(FileState::Missing);
+        if matches!(output.reply, Reply::Token(_) | Reply::Yes) {
+            match event {
+                // These may have weakened the hold, so the client must not hear that nothing has changed.
+                Event::Change(_) | Event::Extend(Extend { is_exact: true, .. }) => {
+                    output.reply = Reply::Refused(Refusal::Unstored);
+                }
+                Event::Acquire(_) | Event::Extend(_) => {
+                    output.reply = Reply::Refused(Refusal::NoLeaseFile)
+                }
+                _ => {}
+            }
+        }
+        // A grant stays if it may have replaced a hold on which its owner counts.
+        let stays =
+            matches!(event, Event::ApplyGrant(..)) || output.effects.iter().any(may_be_replaced);
+        for effect in &mut output.effects {
+            match effect {
+                Effect::Reply { reply: reply @ Reply::Token(_), .. } => {
+                    *reply = Reply::Refused(Refusal::NoLeaseFile);
+                }
+                Effect::Hold { lock, token, change: HoldChange::Granted { .. } } if !stays => {
+                    self.connections.undelivered.abandon((*lock, *token), Prior::NOTHING);
+                    output.has_new_work = true;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns how long all keys would wait after a crash of the machine.
+    pub fn crash_gap(&self) -> Millis {
+        self.writer.gap()
+    }
+}
+
+fn may_be_replaced(effect: &Effect) -> bool {
+    matches!(effect, Effect::Ended { reason: EndReason::CooledDown | EndReason::Replaced, .. })
+}

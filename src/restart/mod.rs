@@ -1,0 +1,176 @@
+//! A master keeps a lease file, so that a restart frees no held lock. With confirmed grants, the
+//! replicas and `redislock.complete` do that instead.
+
+mod report;
+
+use crate::complete_file;
+use crate::failover::timed_quarantine;
+use crate::lease_file::{self, Content};
+use crate::server::Context;
+use crate::server::api::{Flags, Level, log};
+use crate::server::global::Global;
+use crate::state;
+use redis_lock_core::{BootTime, Engine, Event, FileEvent, FileState, LeaseFile, Millis, Settings};
+use std::io;
+
+const SECOND: Millis = Millis::new(1_000);
+
+struct Facts {
+    /// The name of the file, or `None` until the server has loaded its data.
+    name: Option<String>,
+    /// What the start has found in `redislock.complete`. `None` once the previous run no longer
+    /// matters, because the server has read its lease file, or has the data of a master.
+    previous_run: Option<PreviousRun>,
+    next_review: BootTime,
+}
+
+#[derive(Clone, Copy)]
+struct PreviousRun {
+    /// The largest token, if a release without the lease file has left complete files.
+    complete_token: Option<u64>,
+    had_confirmed_grants: bool,
+}
+
+static FACTS: Global<Facts> =
+    Global::new(Facts { name: None, previous_run: None, next_review: BootTime::ZERO });
+
+fn inform(event: FileEvent<'_>) {
+    state::inform(Event::File(event));
+}
+
+/// Stops all grants until [`start`]. `complete_token` is from the file whose `content` is given.
+pub fn on_load(ctx: Context<'_>, content: &complete_file::Content, complete_token: Option<u64>) {
+    let had_confirmed_grants = matches!(content, complete_file::Content::Memory(_));
+    let previous_run = PreviousRun { complete_token, had_confirmed_grants };
+    FACTS.with(|facts| facts.previous_run = Some(previous_run));
+    inform(FileEvent::Missing);
+    // After MODULE LOAD, no data follows.
+    if ctx.server_info(c"clients", c"connected_clients").is_some_and(|it| it != "0") {
+        start(ctx);
+    }
+}
+
+/// The server has loaded its data, or has none. Only the first call has an effect.
+#[inline]
+pub fn start(ctx: Context<'_>) {
+    if FACTS.with(|facts| facts.name.is_none()) {
+        let name = file_name(ctx);
+        FACTS.with(|facts| facts.name = Some(name));
+        review();
+    }
+}
+
+/// Several servers can share a directory, so the name has the server's port or socket.
+#[cold]
+fn file_name(ctx: Context<'_>) -> String {
+    let port = ctx.server_info(c"server", c"tcp_port").filter(|port| port != "0");
+    let socket = || ctx.config(c"unixsocket")?.rsplit('/').next().map(str::to_owned);
+    format!("redislock-{}.leases", port.or_else(socket).unwrap_or_default())
+}
+
+/// The server calls this periodically.
+pub fn cron() {
+    if FACTS.with(|facts| facts.next_review) <= state::boot_now() {
+        review();
+    }
+}
+
+/// Reads, creates, checks or removes the file, as the role and the settings demand.
+pub fn review() {
+    let name = FACTS.with(|facts| facts.name.clone());
+    let Some(name) = name.filter(|_| !state::is_stopped()) else { return };
+    FACTS.with(|facts| facts.next_review = state::boot_now().after(SECOND));
+    let Settings { allow_second_holder, confirm_grants, .. } = state::read(|it| *it.settings());
+    let is_master = state::is_master();
+    let is_following = !is_master && Flags::of_server().has_master_link();
+    let result = if allow_second_holder || is_following {
+        give_up(&name)
+    } else if is_master && confirm_grants {
+        // The previous run may have had no confirmed grants.
+        read_once(&name).and_then(|()| give_up(&name))
+    } else if is_master {
+        read_once(&name).and_then(|()| keep(&name))
+    } else if state::read(Engine::lease_file) == FileState::On {
+        // Until it has the data of its new master, a former master can be promoted again.
+        keep(&name)
+    } else {
+        Ok(())
+    };
+    report::file(&name, result);
+    report::forgotten_holds();
+    report::end_of_wait();
+}
+
+/// Applies the file of the previous run, unless the server has done that already.
+fn read_once(name: &str) -> io::Result<()> {
+    let Some(previous_run) = FACTS.with(|facts| facts.previous_run) else { return Ok(()) };
+    let now = state::boot_now();
+    let content = lease_file::read(name, now)?;
+    FACTS.with(|facts| facts.previous_run = None);
+    let has_aof = Flags::of_server().has_aof();
+    match content {
+        Content::Whole(file) => {
+            inform(FileEvent::Found { file: &file, has_aof });
+            report::stop(file.stop);
+        }
+        Content::Damaged => {
+            let file = LeaseFile::damaged(now, state::max_ttl());
+            inform(FileEvent::Found { file: &file, has_aof });
+            log(Level::Warning, &format!("{name} is damaged, or is from a later release"));
+        }
+        Content::Nothing if knows_enough(previous_run) => {}
+        Content::Nothing => timed_quarantine::begin_without_file(name),
+    }
+    report::wait();
+    state::request_work();
+    Ok(())
+}
+
+/// Returns whether `redislock.complete` can stand in for a lease file.
+fn knows_enough(PreviousRun { complete_token, had_confirmed_grants }: PreviousRun) -> bool {
+    state::read(|engine| {
+        had_confirmed_grants && engine.settings().confirm_grants
+            || complete_token == Some(engine.tokens().stored().largest)
+    })
+}
+
+/// Makes sure that the server has an intact file.
+fn keep(name: &str) -> io::Result<()> {
+    inform(FileEvent::Review);
+    match lease_file::check(name) {
+        Ok(()) if state::read(Engine::lease_file) == FileState::On => return Ok(()),
+        Ok(()) => {}
+        Err(error) => log(Level::Warning, &format!("{name} has failed: {error}")),
+    }
+    lease_file::close();
+    lease_file::replace(name, |identity| inform(FileEvent::Created(identity)))
+        .inspect_err(|_| inform(FileEvent::Missing))
+}
+
+/// Removes the file, because the next start must not trust one that lacks changes.
+fn give_up(name: &str) -> io::Result<()> {
+    FACTS.with(|facts| facts.previous_run = None);
+    if state::read(Engine::lease_file) != FileState::Off {
+        inform(FileEvent::Off);
+        state::request_work();
+        if let Err(error) = lease_file::remove(name) {
+            let text = format!("cannot remove {name}: {error}. Delete it before the next start");
+            log(Level::Warning, &text);
+        }
+    }
+    Ok(())
+}
+
+/// Records that the file is exact on every machine. The server is about to exit.
+pub fn at_exit() {
+    inform(FileEvent::Exit);
+}
+
+/// Returns the value of `redislock_lease_file`.
+pub fn state_name() -> &'static str {
+    match state::read(Engine::lease_file) {
+        FileState::On => "on",
+        FileState::Missing if state::is_master() => "missing",
+        FileState::Missing | FileState::Off => "off",
+    }
+}

@@ -1,0 +1,93 @@
+//! Tells the server log of forgotten holds, of the wait after a start, and of a missing lease file.
+
+use crate::server::api::{Level, log};
+use crate::server::global::Global;
+use crate::state;
+use redis_lock_core::{BootTime, Cause, Engine, Millis, Quarantine, Stop};
+use std::io;
+
+/// A cache can evict locks all the time.
+const TIME_BETWEEN_WARNINGS: Millis = Millis::new(60_000);
+
+/// What the log has said last.
+struct Logged {
+    has_no_file: bool,
+    is_waiting: bool,
+    has_forgotten: bool,
+    next_warning: BootTime,
+}
+
+static LOGGED: Global<Logged> = Global::new(Logged {
+    has_no_file: false,
+    is_waiting: false,
+    has_forgotten: false,
+    next_warning: BootTime::ZERO,
+});
+
+/// Logs when the server begins and ceases to lack its file.
+pub fn file(name: &str, result: io::Result<()>) {
+    let had_no_file = LOGGED.with(|it| std::mem::replace(&mut it.has_no_file, result.is_err()));
+    match result {
+        Err(error) if !had_no_file => {
+            let text = format!(
+                "no grants and no extensions, because {name} cannot be used: {error}. Give the \
+                 server a writable dir with free space, or set redislock.allow-second-holder yes"
+            );
+            log(Level::Warning, &text);
+        }
+        Ok(()) if had_no_file => log(Level::Notice, &format!("{name} no longer stops grants")),
+        _ => {}
+    }
+}
+
+pub fn stop(stop: Stop) {
+    let how = match stop {
+        Stop::Exit => "a clean exit",
+        Stop::Crash => "a crash of the process",
+        Stop::MachineCrash => "a crash of the machine, or a crash and a move of the file",
+    };
+    log(Level::Notice, &format!("the lease file is from before {how}"));
+}
+
+fn current_wait() -> Option<Quarantine> {
+    let quarantine = state::read(|engine| engine.quarantine(state::now()));
+    quarantine.filter(|it| matches!(it.cause, Cause::Crash | Cause::Start | Cause::Promotion))
+}
+
+/// Logs the wait that a start has begun, if there is one.
+pub fn wait() {
+    let Some(wait) = current_wait() else { return };
+    LOGGED.with(|it| it.is_waiting = true);
+    let text = format!(
+        "quarantine: clients may hold locks that this server has lost, so nothing is granted for \
+         {} ms. If no client holds a lock, set redislock.allow-second-holder to yes, and then to no",
+        wait.left.get()
+    );
+    log(Level::Warning, &text);
+}
+
+pub fn end_of_wait() {
+    if LOGGED.with(|it| it.is_waiting) && current_wait().is_none() {
+        LOGGED.with(|it| it.is_waiting = false);
+        log(Level::Notice, "the quarantine is over");
+    }
+}
+
+pub fn forgotten_holds() {
+    // A replica only guesses which keys its master has evicted.
+    let count = if state::is_master() { state::read(Engine::forgotten) } else { 0 };
+    let now = state::boot_now();
+    LOGGED.with(|logged| {
+        if count > 0 && !logged.has_forgotten && logged.next_warning <= now {
+            logged.has_forgotten = true;
+            logged.next_warning = now.after(TIME_BETWEEN_WARNINGS);
+            let text = format!(
+                "forgotten holds: {count}. A restart or an eviction has taken them. Each one keeps \
+                 its key closed until its owner releases it, or its lease ends"
+            );
+            log(Level::Warning, &text);
+        } else if count == 0 && std::mem::take(&mut logged.has_forgotten) {
+            log(Level::Notice, "no forgotten holds are left");
+        }
+    });
+}
