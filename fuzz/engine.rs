@@ -13,6 +13,7 @@ mod single;
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../core/tests/support"]
 mod support {
+    pub mod disk;
     pub mod request;
     pub mod server;
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `scripts`  | one short story for each guarantee and feature |
 //! | `random`   | random requests and failures, compared with a naive model |
+//! | `restart`  | one server that crashes, evicts and loses unsynced pages |
 //! | `model`    | all short sequences of failures of a master and its replica |
 //! | `failover` | three servers with confirmed grants |
 //! | `stats`    | LOCK.STATS, compared with the records of clients |
@@ -22,6 +23,7 @@ mod failover;
 mod limits;
 mod model;
 mod random;
+mod restart;
 mod scripts;
 mod stats;
 mod support;

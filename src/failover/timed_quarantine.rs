@@ -25,10 +25,9 @@ fn is_on() -> bool {
 }
 
 /// Begins the quarantine of a server that knows nothing of its previous run.
-pub fn begin_without_file(name: &str) {
+pub fn begin_without_file() {
     // The quarantine of a promotion lasts longer.
     if is_on() && !IS_WAITING_FOR_REPLICAS.with(|it| *it) {
-        log(Level::Notice, &format!("{name} does not exist, and redislock.quarantine is yes"));
         last_for(Millis::ZERO);
     }
 }

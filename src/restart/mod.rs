@@ -73,6 +73,8 @@ pub fn cron() {
     if FACTS.with(|facts| facts.next_review) <= state::boot_now() {
         review();
     }
+    // Before the first call, a restarted cluster replica seems to be a master.
+    report::wait();
 }
 
 /// Reads, creates, checks or removes the file, as the role and the settings demand.
@@ -98,7 +100,6 @@ pub fn review() {
     };
     report::file(&name, result);
     report::forgotten_holds();
-    report::end_of_wait();
 }
 
 /// Applies the file of the previous run, unless the server has done that already.
@@ -119,9 +120,8 @@ fn read_once(name: &str) -> io::Result<()> {
             log(Level::Warning, &format!("{name} is damaged, or is from a later release"));
         }
         Content::Nothing if knows_enough(previous_run) => {}
-        Content::Nothing => timed_quarantine::begin_without_file(name),
+        Content::Nothing => timed_quarantine::begin_without_file(),
     }
-    report::wait();
     state::request_work();
     Ok(())
 }

@@ -49,27 +49,29 @@ pub fn stop(stop: Stop) {
     log(Level::Notice, &format!("the lease file is from before {how}"));
 }
 
-fn current_wait() -> Option<Quarantine> {
-    let quarantine = state::read(|engine| engine.quarantine(state::now()));
-    quarantine.filter(|it| matches!(it.cause, Cause::Crash | Cause::Start | Cause::Promotion))
-}
-
-/// Logs the wait that a start has begun, if there is one.
+/// Logs the beginning and the end of the wait that follows a start.
 pub fn wait() {
-    let Some(wait) = current_wait() else { return };
-    LOGGED.with(|it| it.is_waiting = true);
-    let text = format!(
-        "quarantine: clients may hold locks that this server has lost, so nothing is granted for \
-         {} ms. If no client holds a lock, set redislock.allow-second-holder to yes, and then to no",
-        wait.left.get()
-    );
-    log(Level::Warning, &text);
-}
-
-pub fn end_of_wait() {
-    if LOGGED.with(|it| it.is_waiting) && current_wait().is_none() {
-        LOGGED.with(|it| it.is_waiting = false);
-        log(Level::Notice, "the quarantine is over");
+    let quarantine = state::read(|engine| engine.quarantine(state::now()));
+    let was_waiting = LOGGED.with(|it| it.is_waiting);
+    let (why, left) = match quarantine {
+        Some(Quarantine { cause: Cause::Crash, left }) => ("the lease file may lack leases", left),
+        Some(Quarantine { cause: Cause::Start, left }) => {
+            ("the server has started without a lease file, and redislock.quarantine is yes", left)
+        }
+        None if was_waiting => {
+            LOGGED.with(|it| it.is_waiting = false);
+            return log(Level::Notice, "the quarantine is over");
+        }
+        _ => return,
+    };
+    if !was_waiting {
+        LOGGED.with(|it| it.is_waiting = true);
+        let text = format!(
+            "quarantine: {why}, so nothing is granted for {} ms. If no client holds a lock, set \
+             redislock.allow-second-holder to yes, and then to no",
+            left.get()
+        );
+        log(Level::Warning, &text);
     }
 }
 

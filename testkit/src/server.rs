@@ -220,6 +220,11 @@ impl Server {
         self.directory.path()
     }
 
+    /// Returns the path of the file that a master without confirmed grants keeps.
+    pub fn lease_file(&self) -> PathBuf {
+        self.directory().join(format!("redislock-{}.leases", self.port))
+    }
+
     pub fn log(&self) -> String {
         let log = fs::read(self.directory().join("log")).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
@@ -249,6 +254,7 @@ impl Server {
         for name in ["dump.rdb", "redislock.complete"] {
             fs::remove_file(self.directory().join(name)).ok();
         }
+        fs::remove_file(self.lease_file()).ok();
     }
 
     /// Kills the server, and starts it again with the same files.

@@ -19,6 +19,7 @@ mod open_files;
 mod ports;
 mod released;
 mod replication;
+mod restart;
 mod retirement;
 mod shared_locks;
 mod waiting;

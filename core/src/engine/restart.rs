@@ -38,21 +38,31 @@ impl Judge<'_> {
     /// Returns what a loaded hold must become.
     fn correct(&self, key: HashedKey, hold: &Hold, entry: Option<&Entry>) -> Hold {
         let is_exact = self.file.stop != Stop::MachineCrash;
+        let in_file = entry.map_or(BootTime::ZERO, |entry| entry.until);
+        // A lease does not run down in the data. But only after a crash is the data surely our own.
+        let is_own_data = self.file.stop == Stop::Crash && !self.is_data_newer;
+        let until = if is_own_data { in_file } else { in_file.max(hold.locked_until()) };
         let mut corrected = hold.clone();
-        let until = hold.locked_until().max(entry.map_or(BootTime::ZERO, |entry| entry.until));
         match entry {
             None if is_exact && self.is_data_newer => {}
-            // The hold has ended since the server wrote its data.
-            None if self.file.stop == Stop::Crash => {
-                corrected.set_options(Options { stage: Stage::Cooling, ..Options::USUAL });
-                corrected.until = self.now;
-            }
-            _ if hold.stage() == Stage::Cooling => corrected.until = until,
-            Some(&Entry { writes: Some(writes), token, owner, .. })
-                if is_exact && !self.lost_writes.contains(&(token, owner)) =>
+            Some(&Entry { live: Some(live), token, owner, .. })
+                if is_exact
+                    && hold.stage() == Stage::Live
+                    && !self.lost_writes.contains(&(token, owner)) =>
             {
-                corrected.until = until.before(hold.options().cooldown);
-                corrected.writes = writes;
+                let options = *hold.options();
+                corrected.set_options(Options {
+                    cooldown: options.cooldown.max(live.cooldown),
+                    ..options
+                });
+                corrected.until = hold.until.max(in_file.before(live.cooldown));
+                corrected.writes = live.writes;
+            }
+            // The next expiry removes a hold that has ended.
+            _ if hold.stage() == Stage::Cooling || until <= self.now => {
+                let options = *hold.options();
+                corrected.set_options(Options { stage: Stage::Cooling, session: None, ..options });
+                corrected.until = until.max(self.now);
             }
             _ => corrected = Entry { until, ..Entry::of(key, hold) }.cooldown(),
         }
@@ -92,15 +102,17 @@ impl Engine {
         let lost = self.locks.all_holds().filter_map(|(db, key, hold)| {
             let key = HashedKey::of(&KeyRef { db, key, lock: None });
             let entry = judge.file.entries[judge.find(key, hold)?];
-            (entry.writes? != hold.writes).then_some((entry.token, entry.owner))
+            (entry.live?.writes != hold.writes).then_some((entry.token, entry.owner))
         });
         lost.collect()
     }
 
     fn pass_tokens(&mut self, now: Now, file: &LeaseFile) {
-        // The token has no CRC, and a damaged one could leave no tokens for later grants.
-        let largest =
-            Token::new(file.largest_token).filter(|it| Tokens::is_restorable(*it, now.wall));
+        // After a crash of the machine, an entry can have the largest token.
+        let of_entries = file.entries.iter().map(|entry| entry.token);
+        let tokens = of_entries.chain(Token::new(file.largest_token));
+        // The tokens have no CRC, and a damaged one could leave no tokens for later grants.
+        let largest = tokens.filter(|token| Tokens::is_restorable(*token, now.wall)).max();
         let Some(largest) = largest else { return };
         self.tokens.pass(largest.get());
         if file.stop == Stop::MachineCrash {

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 0, 1 | two copies of the [`Header`], so that one is whole while the server writes the other |
 //! | 2 | the largest token, which changes with each grant, and therefore has no CRC |
-//! | 3 and later | twelve [`Entry`]s each |
+//! | 3 and later | ten [`Entry`]s each |
 
 use crate::locks::hold::Mode;
 use crate::locks::token::Token;
@@ -21,7 +21,7 @@ const SECTOR_WORDS: usize = SECTOR_BYTES / 8;
 pub(crate) const HEADER_WORDS: [usize; 2] = [0, SECTOR_WORDS];
 pub(crate) const LARGEST_TOKEN_WORD: usize = 2 * SECTOR_WORDS;
 const FIRST_ENTRY_SECTOR: usize = 3;
-pub(crate) const ENTRY_WORDS: usize = 5;
+pub(crate) const ENTRY_WORDS: usize = 6;
 const ENTRIES_PER_SECTOR: usize = SECTOR_WORDS / ENTRY_WORDS;
 /// The file grows by this number of bytes.
 const GROWTH: usize = 128 * SECTOR_BYTES;
@@ -108,39 +108,49 @@ pub(crate) struct Entry {
     pub mode: Mode,
     /// The end of the lease and its cooldown.
     pub until: BootTime,
-    /// While the hold is live, how often its owner has written with its token.
-    pub writes: Option<u32>,
+    /// `None` after the owner has lost the lock.
+    pub live: Option<Live>,
 }
 
-/// The value of an entry's `writes` after its owner has lost the lock.
-pub(crate) const NOT_LIVE: u32 = u32::MAX;
+/// What a restart needs to keep a hold live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Live {
+    pub cooldown: Millis,
+    /// How often the owner has written with its token.
+    pub writes: u32,
+}
+
 /// The bits below the token hold the mode, so that one store changes both. `SHARED` becomes zero.
 const MODE_BITS: u32 = 11;
 
 impl Entry {
-    /// The first word is zero in an unused entry.
+    /// The first word is zero in an unused entry. The second is the end of a live hold's lease.
     pub fn encode(&self) -> [u64; ENTRY_WORDS] {
         let holders = u64::from(self.mode.holders()) % (1 << MODE_BITS);
         [
             self.until.as_ns(),
-            u64::from(self.key.db) << 32 | u64::from(self.writes.unwrap_or(NOT_LIVE)),
+            self.live.map_or(0, |live| self.until.before(live.cooldown).as_ns()),
+            u64::from(self.key.db) << 32 | u64::from(self.live.map_or(0, |live| live.writes)),
             self.key.hash,
             self.token.get() << MODE_BITS | holders,
             self.owner,
         ]
     }
 
-    fn decode([until, db_and_writes, hash, grant, owner]: [u64; ENTRY_WORDS]) -> Option<Self> {
+    fn decode(words: [u64; ENTRY_WORDS]) -> Option<Self> {
+        let [until, lease_end, db_and_writes, hash, grant, owner] = words;
+        let until = (until > 0).then_some(BootTime::from_ns(until))?;
+        let cooldown = BootTime::from_ns(lease_end).until(until).min(Millis::MAX);
         Some(Self {
-            until: (until > 0).then_some(BootTime::from_ns(until))?,
             key: HashedKey { db: (db_and_writes >> 32) as u32, hash },
-            writes: Some(db_and_writes as u32).filter(|writes| *writes != NOT_LIVE),
             token: Token::new(grant >> MODE_BITS)?,
+            owner,
             mode: match grant % (1 << MODE_BITS) {
                 0 => Mode::SHARED,
                 holders => Mode::limit(holders)?,
             },
-            owner,
+            until,
+            live: (lease_end > 0).then_some(Live { cooldown, writes: db_and_writes as u32 }),
         })
     }
 

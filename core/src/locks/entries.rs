@@ -5,7 +5,7 @@ use super::hold::{Hold, Lock};
 use super::store::Locks;
 use super::table::KeyRef;
 use super::token::Token;
-use crate::formats::lease_file::{Entry, HashedKey, NOT_LIVE};
+use crate::formats::lease_file::{Entry, HashedKey};
 use crate::output::{Effect, HoldChange, Outbox};
 use crate::restart::ledger::{FileState, Ledger};
 use crate::time::BootTime;
@@ -41,7 +41,7 @@ impl Locks {
     pub fn count_write(&mut self, at: &KeyRef<'_>, token: Token) {
         let holds = at.lock.and_then(|id| self.table.get_mut(id)).map(|lock| &mut *lock.holds);
         if let Some(hold) = holds.into_iter().flatten().find(|hold| hold.token == token) {
-            hold.writes = hold.writes.wrapping_add(1) % NOT_LIVE;
+            hold.writes = hold.writes.wrapping_add(1);
             hold.entry = self.ledger.write(hold.entry, || Entry::of(HashedKey::of(at), hold));
         }
     }
@@ -90,7 +90,7 @@ impl Locks {
         };
         let key = HashedKey::of(&KeyRef { db, key: &lock.key, lock: None });
         let keep = |hold: &Hold| -> Keyless {
-            let entry = Entry { writes: None, ..Entry::of(key, hold) };
+            let entry = Entry { live: None, ..Entry::of(key, hold) };
             (entry, self.ledger.write(hold.entry, || entry))
         };
         let holds = lock.holds.iter().map(keep).chain(self.forgotten.take_key(key)).collect();
@@ -110,6 +110,8 @@ impl Locks {
 
     /// Adds the holds that the lease file has, and the data lacks.
     pub fn forget(&mut self, entries: impl Iterator<Item = Entry>) {
+        // The AOF's last DEL is long over.
+        self.forgotten.set_removed(Vec::new(), &mut self.ledger);
         self.forgotten.add(entries.map(|entry| (entry, None)).collect(), &mut self.ledger);
         self.extend_last_end(self.forgotten.last_end().unwrap_or_default());
     }

@@ -6,7 +6,7 @@
 use super::hold::{Hold, Options, Stage};
 use super::table::KeyRef;
 use super::token::Token;
-use crate::formats::lease_file::{Entry, EntryId, HashedKey};
+use crate::formats::lease_file::{Entry, EntryId, HashedKey, Live};
 use crate::restart::ledger::Ledger;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,13 +30,14 @@ impl HashedKey {
 impl Entry {
     #[inline]
     pub fn of(key: HashedKey, hold: &Hold) -> Self {
+        let Options { stage, mode, cooldown, .. } = *hold.options();
         Self {
             key,
             token: hold.token,
             owner: hold.forgotten_owner().unwrap_or_else(|| xxh3_64(&hold.owner)),
-            mode: hold.mode(),
+            mode,
             until: hold.locked_until(),
-            writes: (hold.stage() == Stage::Live).then_some(hold.writes),
+            live: (stage == Stage::Live).then_some(Live { cooldown, writes: hold.writes }),
         }
     }
 
@@ -107,7 +108,7 @@ impl Forgotten {
             let known = self.take(entry.name());
             ledger.clear(known.and_then(|(_, id)| id));
             self.ends.insert((entry.until, entry.name()));
-            self.keyless.insert(entry.name(), (Entry { writes: None, ..entry }, id));
+            self.keyless.insert(entry.name(), (Entry { live: None, ..entry }, id));
         }
     }
 

@@ -135,6 +135,7 @@ impl World {
         };
         world.new_clients();
         world.master.start(world.now);
+        world.master.create_lease_file(world.now, None);
         world.configure();
         world
     }
@@ -256,7 +257,8 @@ impl World {
     }
 
     fn stall_until(&self) -> Option<BootTime> {
-        let end = self.master.stall_end(self.now.boot).filter(|_| self.settings.timed_quarantine);
+        let end =
+            self.master.stall_end(self.now.boot).filter(|_| self.settings.has_timed_quarantine());
         end.map(|end| end.after(Millis::new(2_000)))
     }
 

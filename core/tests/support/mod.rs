@@ -1,5 +1,6 @@
 //! Code shared by the tests.
 
+pub mod disk;
 pub mod naive;
 pub mod request;
 pub mod server;

@@ -1,10 +1,11 @@
 //! A simulated server without Redis: the engine, a keyspace, and a list of commands for the
 //! replicas.
 
+use super::disk::Disk;
 use super::request::Request;
 use redis_lock_core::{
-    BootTime, Bytes, Effect, EndReason, Engine, Event, Hold, KeyRef, LockId, Memory, Millis, Now,
-    Record, RecordBuffer, Reply, Token,
+    BootTime, Bytes, Effect, EndReason, Engine, Event, FileEvent, Hold, KeyRef, LockId, Memory,
+    Millis, Now, Output, Record, RecordBuffer, Reply, Token,
 };
 use std::collections::BTreeMap;
 
@@ -48,6 +49,8 @@ pub struct Server {
     /// What the server has written to `redislock.complete` while it ran, and how often.
     pub file: Option<Memory>,
     pub file_writes: u64,
+    /// The lease file.
+    pub disk: Disk,
     last_turn: Option<BootTime>,
     /// The time at which the server last recovered from a stall of more than two seconds.
     stall_end: Option<BootTime>,
@@ -71,7 +74,7 @@ impl Server {
 
     /// Completes an iteration of the event loop.
     pub fn turn(&mut self, now: Now) {
-        let _ = self.engine.step(now, Event::Turn);
+        let _ = self.step_and_store(now, Event::Turn);
         self.stall_end = self.stall_end(now.boot);
         self.last_turn = Some(now.boot);
     }
@@ -90,6 +93,27 @@ impl Server {
         self.stall_end = None;
     }
 
+    /// Replaces the lease file.
+    pub fn create_lease_file(&mut self, now: Now, identity: Option<u64>) {
+        self.disk = Disk::default();
+        let _ = self.step_and_store(now, Event::File(FileEvent::Created(identity)));
+    }
+
+    fn step_and_store(&mut self, now: Now, event: Event<'_>) -> Output {
+        let mut output = self.engine.step(now, event);
+        if self.engine.has_to_store() && self.engine.store(now.boot, &mut self.disk).is_err() {
+            self.engine.refuse_unstored(&event, &mut output);
+        }
+        output
+    }
+
+    /// Evicts a key, which replicas and the AOF see as a DEL.
+    pub fn evict(&mut self, now: Now, key: &Key) -> Vec<Seen> {
+        let effects = self.execute(now, Command::Del(key.clone()));
+        self.step(now, Event::Evicted(self.at(key.0, &key.1)));
+        effects
+    }
+
     /// Passes an event to the engine, and applies the effects that the engine returns.
     pub fn step(&mut self, now: Now, event: Event<'_>) -> (Reply, Vec<Seen>) {
         let mut key = only_key(&event);
@@ -101,7 +125,7 @@ impl Server {
                 | Event::ApplyEnd(..)
                 | Event::ApplyQueue(_)
         );
-        let output = self.engine.step(now, event);
+        let output = self.step_and_store(now, event);
         if output.is_file_due {
             self.file = self.engine.running_file();
             self.file_writes += 1;

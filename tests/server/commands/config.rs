@@ -14,6 +14,7 @@ fn all_settings_have_their_defaults() {
         CONFIG GET redislock.max-queued         -> [redislock.max-queued, 1000000]
         CONFIG GET redislock.replicate-queue    -> [redislock.replicate-queue, no]
         CONFIG GET redislock.quarantine         -> [redislock.quarantine, no]
+        CONFIG GET redislock.allow-second-holder -> [redislock.allow-second-holder, no]
         CONFIG GET redislock.confirm-grants     -> [redislock.confirm-grants, no]
         CONFIG GET redislock.deadlock-check     -> [redislock.deadlock-check, yes]
         CONFIG GET redislock.retire             -> [redislock.retire, no]
@@ -21,7 +22,7 @@ fn all_settings_have_their_defaults() {
         ",
     );
     let names = Server::start().client().texts("CONFIG GET redislock.*");
-    assert_eq!(names.len(), 2 * 9, "{names:?}");
+    assert_eq!(names.len(), 2 * 10, "{names:?}");
 }
 
 #[test]
@@ -137,16 +138,6 @@ fn a_server_that_loads_the_module_twice_logs_which_lines_to_remove() {
     fs::write(&included, "").expect("our own file");
     assert_eq!(server.start_on_file_or_end(), None);
     server.client().acquired("k", "alice", 60_000);
-}
-
-#[test]
-fn the_log_warns_of_settings_that_lose_locks_even_without_the_command_config() {
-    let warnings = ["appendonly is no", "maxmemory-policy can evict held locks"];
-    let renamed = "rename-command CONFIG \"\"";
-    let log = Server::with(&[renamed, "maxmemory-policy allkeys-lru"]).log();
-    assert!(warnings.iter().all(|warning| log.contains(warning)), "{log}");
-    let log = Server::with(&[renamed, "appendonly yes"]).log();
-    assert!(!warnings.iter().any(|warning| log.contains(warning)), "{log}");
 }
 
 #[test]

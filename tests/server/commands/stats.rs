@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 39] = [
+const FIELDS: [&str; 42] = [
     "locks",
     "waiters",
     "queued",
@@ -43,6 +43,9 @@ const FIELDS: [&str; 39] = [
     "stats_since",
     "stats_period_ms",
     "server_newer",
+    "lease_file",
+    "forgotten",
+    "crash_gap_ms",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

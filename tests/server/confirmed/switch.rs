@@ -41,6 +41,7 @@ fn off_and_restarts_and_on_is_a_first_start() {
         shut_down(server);
         server.start_once_with(&[OFF]);
     }
+    trio.client(0).release("k", "alice");
     (1..3).for_each(|replica| trio.follow(replica, 0));
     trio.wait_for_replicas(0, 2);
     (0..3).rev().for_each(|number| switch(&mut trio.client(number), "yes"));

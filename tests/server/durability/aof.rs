@@ -33,6 +33,8 @@ fn a_truncated_file_restores_an_earlier_state() {
         for length in [*start, start + 1, (start + end) / 2, end - 1] {
             server.kill();
             fs::write(&path, &file[..length]).expect("an AOF file");
+            // With the lease file, the server would correct that state.
+            fs::remove_file(server.lease_file()).expect("a lease file");
             server.start_again();
             assert_eq!(server.client().text("DEBUG DIGEST"), *before, "{length} bytes");
         }

@@ -1,4 +1,4 @@
-//! With quarantine, a lock never has two holders, even if a crash loses grants.
+//! A lock never has two holders, even if a crash loses grants.
 
 use super::aof_file::path;
 use crate::support::overlaps::Overlaps;
@@ -20,11 +20,8 @@ const LOSSES: [Loss; 3] = [
     Loss { name: "an old RDB file", settings: &["save 1 1", "hz 100"], lose: |_, _| {} },
     Loss { name: "a truncated AOF file", settings: &["appendonly yes"], lose: truncate },
 ];
-const NO_LOSS: Loss = Loss {
-    name: "a complete AOF file",
-    settings: &["appendonly yes", "appendfsync always"],
-    lose: |_, _| {},
-};
+const LOST_DISK: Loss =
+    Loss { name: "the directory is lost", settings: &[], lose: |server, _| server.lose_data() };
 
 /// Truncates the AOF file at a random position, as a power failure could.
 fn truncate(server: &Server, random: &mut fastrand::Rng) {
@@ -40,9 +37,9 @@ fn acquire(client: &mut Client, key: &str, owner: &str, ttl_ms: u64, overlaps: &
 }
 
 /// Crashes a server repeatedly. Returns whether a lock ever had two holders.
-fn has_two_holders(loss: &Loss, quarantine: &str, max_ttl_ms: u64) -> bool {
+fn has_two_holders(loss: &Loss, settings: &[&str], max_ttl_ms: u64) -> bool {
     let max_ttl = format!("redislock.max-ttl-ms {max_ttl_ms}");
-    let mut server = Server::with(&[&[quarantine, &max_ttl], loss.settings].concat());
+    let mut server = Server::with(&[&[&*max_ttl], settings, loss.settings].concat());
     let mut random = fastrand::Rng::with_seed(7);
     let mut overlaps = Overlaps::default();
     for round in 0..ROUNDS {
@@ -71,16 +68,24 @@ fn has_two_holders(loss: &Loss, quarantine: &str, max_ttl_ms: u64) -> bool {
 }
 
 #[test]
-fn no_lock_has_two_holders_across_crashes_with_quarantine() {
+fn no_lock_has_two_holders_across_crashes() {
     std::thread::scope(|threads| {
         for loss in &LOSSES {
             threads.spawn(|| {
                 let name = loss.name;
-                assert!(!has_two_holders(loss, "redislock.quarantine yes", 400), "{name}");
-                // Check that the test detects two holders if quarantine is off.
-                assert!(has_two_holders(loss, "redislock.quarantine no", 2_000), "{name}");
+                assert!(!has_two_holders(loss, &[], 400), "{name}");
+                // Check that the test detects two holders.
+                assert!(
+                    has_two_holders(loss, &["redislock.allow-second-holder yes"], 2_000),
+                    "{name}"
+                );
             });
         }
-        threads.spawn(|| assert!(!has_two_holders(&NO_LOSS, "redislock.quarantine no", 400)));
     });
+}
+
+#[test]
+fn only_quarantine_protects_a_server_that_loses_its_directory() {
+    assert!(!has_two_holders(&LOST_DISK, &["redislock.quarantine yes"], 400));
+    assert!(has_two_holders(&LOST_DISK, &[], 2_000));
 }

@@ -1,6 +1,7 @@
 //! Locks on a server that is also a cache.
 
-use crate::support::{Client, Server, catch_up, replica_of};
+use crate::restart::{assert_forgotten, await_log};
+use crate::support::{Client, Server, catch_up, replica_of, until};
 
 const LFU: &str = "maxmemory-policy allkeys-lfu";
 const LOCKS: usize = 100;
@@ -28,9 +29,11 @@ fn lost_in_a_flood(client: &mut Client) -> usize {
     keys.iter().filter(|key| client.fence(key).is_none()).count()
 }
 
-fn warnings(server: &Server) -> usize {
-    let is_warning = |line: &&str| line.contains(" # ") && line.contains("probably evicted");
-    server.log().lines().filter(is_warning).count()
+/// Evicts all keys that the policy allows. The server evicts before it runs a command.
+fn evict_all(client: &mut Client) {
+    client.say("CONFIG SET maxmemory 1");
+    until("the keys are evicted", || client.number("DBSIZE") == 0);
+    client.say("CONFIG SET maxmemory 1gb");
 }
 
 fn frequency(client: &mut Client) -> i64 {
@@ -38,25 +41,83 @@ fn frequency(client: &mut Client) -> i64 {
 }
 
 #[test]
-fn many_evicted_locks_get_one_warning() {
+fn a_flood_frees_no_lock_and_gets_one_warning() {
     let server = cache("maxmemory-policy allkeys-random");
-    assert!(lost_in_a_flood(&mut server.client()) > 1);
-    assert_eq!(warnings(&server), 1);
+    let mut client = server.client();
+    let lost = lost_in_a_flood(&mut client);
+    assert!(lost > 1);
+    client.say("CONFIG SET maxmemory 0");
+    for number in 0..LOCKS {
+        assert_eq!(client.acquire(&format!("lock:{number}"), "bob", 1_000), None);
+    }
+    await_log(&server, "forgotten holds: ");
+    assert_eq!(server.log().matches("forgotten holds: ").count(), 1);
 }
 
 #[test]
-fn evicted_data_and_locks_that_end_otherwise_get_no_warning() {
+fn an_evicted_hold_is_forgotten_under_each_policy() {
+    for keys in ["allkeys", "volatile"] {
+        for order in ["lru", "lfu", "random"] {
+            for lazy in ["yes", "no"] {
+                let policy = format!("maxmemory-policy {keys}-{order}");
+                let mut server =
+                    Server::with(&[&policy, &format!("lazyfree-lazy-eviction {lazy}")]);
+                let mut client = server.client();
+                client.say("SELECT 2");
+                let token = client.acquired("k", "alice", 600_000);
+                client.say("EXPIRE k 3600");
+                evict_all(&mut client);
+                assert_forgotten(&mut client, "k", token);
+                server.crash();
+                let mut client = server.client();
+                client.say("SELECT 2");
+                assert_forgotten(&mut client, "k", token);
+            }
+        }
+    }
+}
+
+#[test]
+fn del_and_a_flush_free_locks_on_a_full_server() {
     let server = cache("maxmemory-policy volatile-lru");
     let mut client = server.client();
     assert_eq!(lost_in_a_flood(&mut client), 0);
-    client.say("CONFIG SET maxmemory 1gb");
+    client.say("CONFIG SET maxmemory 1");
     assert_eq!(client.number("DEL lock:0"), 1);
-    client.say("CONFIG SET maxmemory 1 maxmemory-policy noeviction");
-    assert_eq!(client.number("DEL lock:1"), 1);
-    client.say("CONFIG SET maxmemory-policy volatile-lru");
-    assert_eq!(client.release("lock:2", "alice"), 1);
-    client.say("FLUSHALL SYNC");
-    assert_eq!(warnings(&server), 0);
+    assert_eq!(client.info("redislock_forgotten"), "0");
+    client.say("CONFIG SET maxmemory-policy allkeys-lru");
+    evict_all(&mut client);
+    assert_eq!(client.info("redislock_forgotten"), (LOCKS - 1).to_string());
+    client.say("FLUSHALL");
+    client.acquired("lock:1", "bob", 1_000);
+}
+
+#[test]
+fn with_the_opt_out_an_eviction_frees_the_lock() {
+    let server =
+        Server::with(&["maxmemory-policy allkeys-lru", "redislock.allow-second-holder yes"]);
+    let mut client = server.client();
+    client.acquired("k", "alice", 600_000);
+    evict_all(&mut client);
+    client.acquired("k", "bob", 600_000);
+}
+
+#[test]
+fn a_promoted_replica_keeps_an_evicted_key_closed_unless_the_master_has_freed_it() {
+    let policy = "maxmemory-policy allkeys-lru";
+    let master = Server::with(&[policy]);
+    let replica = replica_of(&master, &[policy]);
+    let mut client = master.client();
+    let [token, _] = ["k", "freed"].map(|key| client.acquired(key, "alice", 600_000));
+    evict_all(&mut client);
+    client.release("freed", "alice");
+    client.acquired("freed", "bob", 600_000);
+    client.release("freed", "bob");
+    let mut on_replica = replica.client();
+    catch_up(&mut client, &mut on_replica);
+    on_replica.say("REPLICAOF NO ONE");
+    assert_forgotten(&mut on_replica, "k", token);
+    on_replica.acquired("freed", "carol", 1_000);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Tests restarts: locks survive, ended holds do not come back, and quarantine protects against
-//! lost grants.
+//! Tests restarts: locks survive, ended holds do not come back, and lost grants give no
+//! second holder.
 
 mod aof;
 pub mod aof_file;
@@ -11,4 +11,3 @@ mod persistence;
 mod quarantine;
 mod rdb;
 mod tokens;
-mod without_aof;

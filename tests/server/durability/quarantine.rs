@@ -1,13 +1,11 @@
-//! After a start or a promotion, a server with `redislock.quarantine yes` grants no locks until all
+//! After a start without a lease file or a promotion, a server with `redislock.quarantine yes` grants no locks until all
 //! lost leases have expired. After a pause of more than two seconds, a server with quarantine
 //! grants no locks for another two seconds.
 
-use crate::support::{
-    Client, Server, Waiter, compile, error_line, eventually, now, pass, replica_of,
-};
+use crate::restart::{await_log, opt_out_and_back};
+use crate::support::{Client, Server, Waiter, error_line, eventually, now, pass, replica_of};
 use redis::Value;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::time::Duration;
 
 const ON: &str = "redislock.quarantine yes";
@@ -42,25 +40,37 @@ fn end_quarantine(client: &mut Client) {
     client.say("CONFIG SET redislock.quarantine yes");
 }
 
-/// Shuts down the server with SIGTERM or a command, and waits until it has exited.
-fn shut_down(server: &mut Server, how: &str) {
-    match how {
-        "SIGTERM" => server.signal("TERM"),
-        command => drop(server.client().try_call(&command.split(' ').collect::<Vec<_>>())),
-    }
-    server.wait_for_end();
+fn restart_without_lease_file(server: &mut Server) {
+    server.kill();
+    fs::remove_file(server.lease_file()).expect("a lease file");
+    server.start_again();
 }
 
 #[test]
-fn without_quarantine_a_restarted_server_grants_at_once_and_leaves_no_file() {
-    let mut server = Server::with(&["appendonly yes"]);
-    server.client().acquired("k", "alice", 60_000);
+fn a_server_with_its_lease_file_does_not_wait_after_a_crash() {
+    let mut server = Server::with(&[ON, MAX_TTL]);
+    end_quarantine(&mut server.client());
     server.crash();
-    server.client().acquired("other", "alice", 60_000);
-    shut_down(&mut server, "SHUTDOWN");
-    let files = fs::read_dir(server.directory()).expect("a directory").flatten();
-    let names: Vec<_> = files.map(|file| file.file_name().into_string().expect("text")).collect();
-    assert!(!names.iter().any(|name| name.contains("lock")), "{names:?}");
+    assert_eq!(quarantine_left(&mut server.client()), 0);
+}
+
+#[test]
+fn a_restart_with_other_settings_shortens_or_ends_the_wait() {
+    let mut server = Server::with(&[ON]);
+    server.stop();
+    server.start_once_with(&[MAX_TTL]);
+    assert!(is_full(quarantine_left(&mut server.client())));
+    server.stop();
+    server.start_once_with(&["redislock.quarantine no"]);
+    assert_eq!(quarantine_left(&mut server.client()), 0);
+}
+
+#[test]
+fn the_opt_out_ends_the_wait() {
+    let server = Server::with(&[ON, MAX_TTL]);
+    await_log(&server, "quarantine: the server has started without a lease file");
+    opt_out_and_back(&mut server.client());
+    assert_eq!(quarantine_left(&mut server.client()), 0);
 }
 
 #[test]
@@ -83,7 +93,7 @@ fn waiters_are_granted_in_order_when_the_quarantine_ends() {
     let ttl = Duration::from_millis(1_000);
     client.number("LOCK.ACQUIRE k alice 1000 BLOCK 0");
     let granted = now();
-    server.crash();
+    restart_without_lease_file(&mut server);
     let mut first = Waiter::asks(&server, "LOCK.ACQUIRE k bob 1000 BLOCK 0");
     // With I/O threads, a request can overtake one that was sent earlier on another connection.
     let mut client = server.client();
@@ -131,7 +141,7 @@ fn known_holds_stay_valid_in_quarantine() {
     let mut client = server.client();
     end_quarantine(&mut client);
     let token = client.acquired("k", "alice", 60_000);
-    server.crash();
+    restart_without_lease_file(&mut server);
     let mut client = server.client();
     assert!(is_full(quarantine_left(&mut client)));
     assert_eq!(client.fence("k"), Some(token));
@@ -142,87 +152,6 @@ fn known_holds_stay_valid_in_quarantine() {
     assert_eq!(client.release("k", "alice"), 1);
     let error = client.error_of("LOCK.ACQUIRE k bob 60000");
     assert!(error.starts_with("QUARANTINE "), "{error}");
-}
-
-/// The quarantine depends on the current `max-ttl-ms`, not on longer leases from before the
-/// restart.
-#[test]
-fn an_old_lease_does_not_make_the_quarantine_longer() {
-    let mut server = Server::with(&["appendonly yes"]);
-    let mut client = server.client();
-    client.acquired("k", "alice", 3_600_000);
-    client.release("k", "alice");
-    server.kill();
-    server.configure(&[ON, MAX_TTL]);
-    server.start_again();
-    assert!(is_full(quarantine_left(&mut server.client())));
-}
-
-#[test]
-fn only_a_complete_shutdown_avoids_the_next_quarantine() {
-    let rdb = [ON, MAX_TTL, "save 3600 100000"];
-    std::thread::scope(|threads| {
-        for (settings, end, is_complete) in [
-            (&AOF[..], "SHUTDOWN", true),
-            (&AOF, "SHUTDOWN NOSAVE", true),
-            (&AOF, "SIGTERM", true),
-            (&rdb, "SHUTDOWN", true),
-            (&rdb, "SHUTDOWN NOSAVE", false),
-            (&[ON, MAX_TTL], "SHUTDOWN", false),
-            (&[ON, MAX_TTL], "SHUTDOWN SAVE", true),
-        ] {
-            threads.spawn(move || {
-                let mut server = Server::with(settings);
-                let mut client = server.client();
-                end_quarantine(&mut client);
-                let token = client.acquired("k", "alice", 60_000);
-                shut_down(&mut server, end);
-                server.start_again();
-                let mut client = server.client();
-                let left = quarantine_left(&mut client);
-                let what = format!("{settings:?}, {end}: {left} ms");
-                if is_complete {
-                    assert_eq!(left, 0, "{what}");
-                    assert_eq!(client.fence("k"), Some(token), "{what}");
-                    server.crash();
-                }
-                let left = quarantine_left(&mut server.client());
-                assert!(is_full(left), "{what}; after a crash: {left} ms");
-            });
-        }
-    });
-}
-
-#[test]
-fn a_complete_shutdown_counts_only_for_the_next_start() {
-    let mut server = Server::with(&AOF);
-    end_quarantine(&mut server.client());
-    shut_down(&mut server, "SHUTDOWN");
-    server.start_once_with(&["redislock.quarantine no"]);
-    server.client().acquired("k", "alice", 60_000);
-    server.crash();
-    assert!(is_full(quarantine_left(&mut server.client())));
-}
-
-/// If the module cannot remove `redislock.complete`, the file may be left over from an earlier
-/// shutdown.
-#[test]
-fn a_complete_shutdown_does_not_count_if_its_file_cannot_be_removed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let library = compile("tests/server/durability/without_capabilities.c", folder.path());
-    let library = library.to_str().expect("UTF-8");
-    let mut server = Server::within(&AOF, &[("LD_PRELOAD", library)]);
-    end_quarantine(&mut server.client());
-    shut_down(&mut server, "SHUTDOWN");
-    let directory = server.directory().to_owned();
-    let set_mode = |mode| {
-        fs::set_permissions(&directory, Permissions::from_mode(mode)).expect("our own folder");
-    };
-    set_mode(0o500);
-    server.start_again();
-    let left = quarantine_left(&mut server.client());
-    set_mode(0o700);
-    assert!(is_full(left), "{left} ms");
 }
 
 #[test]
@@ -236,7 +165,7 @@ fn config_set_ends_a_quarantine_and_begins_none() {
     waiter.token();
     client.say("CONFIG SET redislock.quarantine yes");
     assert_eq!(quarantine_left(&mut client), 0);
-    server.crash();
+    restart_without_lease_file(&mut server);
     assert!(is_full(quarantine_left(&mut server.client())));
 }
 
@@ -260,7 +189,7 @@ fn after_a_stall_a_server_grants_nothing_for_two_seconds() {
 fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
     let master = Server::start();
     let mut on_master = master.client();
-    let replica = replica_of(&master, &[ON, MAX_TTL, "min-replicas-max-lag 60"]);
+    let mut replica = replica_of(&master, &[ON, MAX_TTL, "min-replicas-max-lag 60"]);
     on_master.acquired("long", "alice", 600_000);
     on_master.acquired("short", "alice", 61_000);
     on_master.say("LOCK.ACQUIRE session alice 600000 SESSION");
@@ -279,4 +208,9 @@ fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
     assert!(error.starts_with("QUARANTINE "), "{error}");
     eventually("the session ends", || (!on_replica.exists("session")).then_some(()));
     assert_eq!(on_replica.number("LOCK.EXTEND session alice 600000"), 0);
+
+    replica.crash();
+    let left = quarantine_left(&mut replica.client());
+    let passed = promoted.elapsed().as_millis() as u64 + 1;
+    assert!(left >= full - passed, "a crash has shortened the wait to {left} ms");
 }

@@ -25,7 +25,10 @@ fn a_snapshot_is_consistent_while_locks_change() {
         is_writing.then_some(moment)
     });
     assert_ne!(client.text("DEBUG DIGEST"), moment, "the locks have new tokens");
-    server.crash();
+    server.kill();
+    // With the lease file, the server would end the released holds.
+    std::fs::remove_file(server.lease_file()).expect("a lease file");
+    server.start_again();
     assert_eq!(server.client().text("DEBUG DIGEST"), moment);
 }
 

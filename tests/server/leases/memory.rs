@@ -89,7 +89,8 @@ fn reloading_does_not_double_the_memory() {
 /// immediately.
 #[test]
 fn locks_whose_keys_expired_before_they_were_loaded_take_no_memory() {
-    let mut server = Server::start();
+    // Otherwise, the server would keep these locks as forgotten holds.
+    let mut server = Server::with(&["redislock.allow-second-holder yes"]);
     let mut client = server.client();
     let empty = used(&mut client);
     acquire_many(&mut client, LOCKS);

@@ -1,10 +1,12 @@
 //! Many held locks. Strings with a TTL show which costs the server has without locks.
 
-use crate::probe::{time, until, watch};
+use crate::probe::{memory_bytes, time, until, watch};
 use crate::table::Figures;
 use crate::{Arguments, tasks};
 use redis_lock_bench::requests::{Form, set_nx};
 use redis_lock_bench::{Command, Connect, Result};
+use redis_lock_testkit::Server;
+use std::time::Instant;
 
 const TTL_MS: u128 = 3_600_000;
 
@@ -34,10 +36,12 @@ pub fn measure(arguments: &Arguments, kind: &Kind, count: u64) -> Result<Figures
     let acquire = [kind.acquire.clone()];
     let release = [kind.release.clone()];
     let mut figures = Figures::default();
-    let server = arguments.start(&[])?;
-    let fill = || server.connect()?.run(&acquire, 0..count);
-    tasks::fill(&mut figures, &server, count, fill)?;
+    let mut server = arguments.start(&[])?;
+    let empty_bytes = memory_bytes(&server)?;
+    let fill = |server: &Server| server.connect()?.run(&acquire, 0..count);
+    tasks::fill(&mut figures, &server, count, || fill(&server))?;
     tasks::persist(&mut figures, &server)?;
+    figures.add("start with a snapshot, s", seconds_to_restart(&mut server));
 
     let replica = arguments.start(&[])?;
     tasks::fail_over(&mut figures, &server, &replica)?;
@@ -52,7 +56,21 @@ pub fn measure(arguments: &Arguments, kind: &Kind, count: u64) -> Result<Figures
         until(&server, "memory", "lazyfree_pending_objects", "0")
     })?;
     figures.pause("FLUSHALL ASYNC", flush.pause);
-    fill()?;
+    fill(&server)?;
     figures.pause("FLUSHALL SYNC", time(&server, &["FLUSHALL", "SYNC"])?);
+
+    fill(&server)?;
+    std::fs::remove_file(server.directory().join("dump.rdb"))?;
+    figures.add("start without data, s", seconds_to_restart(&mut server));
+    let forgotten_bytes = memory_bytes(&server)? - empty_bytes;
+    figures.add("then, memory of each, bytes", forgotten_bytes / count as f64);
     Ok(figures)
+}
+
+/// Kills the server, and returns the time from its start to its first reply.
+fn seconds_to_restart(server: &mut Server) -> f64 {
+    server.kill();
+    let start = Instant::now();
+    server.start_again();
+    start.elapsed().as_secs_f64()
 }
