@@ -56,7 +56,8 @@ fn work(machine: &mut Machine, random: &mut fastrand::Rng) {
     for _ in 0..12 {
         machine.pass(1);
         let Machine { server, now, .. } = machine;
-        let request = Request::draw(random, &mix, *now, client_id(random.u64(1..u64::MAX)), &[]);
+        let client = client_id(random.u64(1..u64::MAX));
+        let request = Request::draw(random, &mix, *now, client, &[]);
         server.send(*now, &request);
         server.turn(*now);
         all_of(|| server.expire(*now, 8));

@@ -2,7 +2,7 @@
 //! but its hold is only forgotten, so the key stays closed.
 
 use crate::server::api::Flags;
-use crate::server::{Context, Key, Name};
+use crate::server::{Context, Key, Name, event};
 use crate::state;
 use redis_lock_core::{Effect, Engine, Event, KeyRef, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,13 +11,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 static IS_ALLKEYS: AtomicBool = AtomicBool::new(false);
 /// Whether the policy is `allkeys-lfu`.
 static IS_LFU: AtomicBool = AtomicBool::new(false);
+static IS_SUBSCRIBED: AtomicBool = AtomicBool::new(false);
 
-/// Reads the policy, at the start and after each CONFIG SET.
+/// Reads the policy, after each CONFIG SET and as the last step of loading the module.
 pub fn read_policy(ctx: Context<'_>) {
     // INFO works even if an operator has renamed CONFIG.
     let policy = ctx.server_info(c"memory", c"maxmemory_policy").unwrap_or_default();
     IS_ALLKEYS.store(policy.starts_with("allkeys"), Ordering::Relaxed);
     IS_LFU.store(policy == "allkeys-lfu", Ordering::Relaxed);
+    // A subscription slows down each write of the server, so it begins only when it is needed.
+    if policy != "noeviction" && !IS_SUBSCRIBED.swap(true, Ordering::Relaxed) {
+        event::on_eviction(ctx, on_eviction);
+    }
 }
 
 pub fn policy_evicts_locks() -> bool {
@@ -32,7 +37,7 @@ pub fn protect(key: &Key<'_>) {
 }
 
 /// The server does not tell a data type why it removes a key. Only this event says so, just after.
-pub fn on_eviction(ctx: Context<'_>, name: Name<'_>) {
+fn on_eviction(ctx: Context<'_>, name: Name<'_>) {
     if state::read(Engine::awaits_eviction) {
         state::inform(Event::Evicted(KeyRef { db: ctx.db(), key: name.bytes(), lock: None }));
     }

@@ -87,7 +87,8 @@ fn open_unused(name: &str) -> io::Result<Option<File>> {
 fn lock(file: &File, kind: FlockOperation) -> io::Result<()> {
     match fcntl_lock(file, kind) {
         Err(Errno::AGAIN | Errno::ACCESS) => {
-            Err(io::Error::other("another server with the same port number uses this directory"))
+            let text = "another server with the same port number uses this directory";
+            Err(io::Error::new(ErrorKind::ResourceBusy, text))
         }
         // Some file systems have no locks.
         _ => Ok(()),
@@ -166,9 +167,9 @@ pub fn close() {
 /// Removes the file, unless another server uses it.
 pub fn remove(name: &str) -> io::Result<()> {
     close();
-    if open_unused(name)?.is_some() {
-        directory::remove(name)?;
-        directory::sync()?;
+    match open_unused(name) {
+        Ok(None) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::ResourceBusy => Ok(()),
+        _ => directory::remove(name).and_then(|()| directory::sync()),
     }
-    Ok(())
 }

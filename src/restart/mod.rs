@@ -168,9 +168,11 @@ pub fn at_exit() {
 
 /// Returns the value of `redislock_lease_file`.
 pub fn state_name() -> &'static str {
+    // A server that still loads its data needs no file yet.
+    let needs_file = state::is_master() && FACTS.with(|facts| facts.name.is_some());
     match state::read(Engine::lease_file) {
         FileState::On => "on",
-        FileState::Missing if state::is_master() => "missing",
+        FileState::Missing if needs_file => "missing",
         FileState::Missing | FileState::Off => "off",
     }
 }

@@ -60,9 +60,9 @@ fn an_evicted_hold_is_forgotten_under_each_policy() {
         for order in ["lru", "lfu", "random"] {
             for lazy in ["yes", "no"] {
                 let policy = format!("maxmemory-policy {keys}-{order}");
-                let mut server =
-                    Server::with(&[&policy, &format!("lazyfree-lazy-eviction {lazy}")]);
+                let mut server = Server::with(&[&format!("lazyfree-lazy-eviction {lazy}")]);
                 let mut client = server.client();
+                client.say(&format!("CONFIG SET {policy}"));
                 client.say("SELECT 2");
                 let token = client.acquired("k", "alice", 600_000);
                 client.say("EXPIRE k 3600");

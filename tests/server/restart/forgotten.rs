@@ -22,7 +22,8 @@ fn a_lost_hold_closes_only_its_own_key() {
         server.kill();
         fs::write(aof_file::path(server), "").expect("an AOF");
     };
-    let losses: [(&[&str], fn(&mut Server)); 4] =
+    type Loss = fn(&mut Server);
+    let losses: [(&[&str], Loss); 4] =
         [(&[], Server::kill), (&[], Server::stop), (&[SNAPSHOTS], Server::kill), (&[AOF], cut_aof)];
     for (settings, lose) in losses {
         let mut server = Server::with(settings);
