@@ -127,6 +127,8 @@ def test_a_master_that_stops_first_gives_all_commits_to_a_slow_replica(site: Sit
     slow = group.replicas[0]
     stop(group.sentinel)
     eventually("the AOF is complete", lambda: has_complete_aof(slow))
+    # A grant behind the large value could be confirmed too late.
+    eventually("a grant", lambda: succeeds(group.old, "LOCK.ACQUIRE", "sale", "alice", LEASE_MS))
     slow.freeze()
     # The commit stays in the master's memory, behind a value that no socket has room for.
     group.old.call("SET", "large", "x" * 30_000_000)
