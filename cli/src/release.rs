@@ -3,9 +3,11 @@
 use crate::address::Address;
 use crate::args::Release;
 use crate::failure::{FAILED, Failure, Result};
+use crate::forgotten;
 use crate::locks::{self, Fields, MAX_LISTED};
 use crate::output::{Output, printable, spelling};
 use crate::server::{Server, explain, masters};
+use glob::Pattern;
 use redis_lock_client::redis::cmd;
 use serde_json::json;
 use std::time::Duration;
@@ -27,6 +29,7 @@ pub fn release(address: &Address, which: &Release, out: Output) -> Result {
     for mut server in masters(address)? {
         let mut claims = find(&mut server, which, out)?;
         claims.sort();
+        claims.dedup();
         for claim in claims {
             end(&mut server, &claim, out)?;
             let key = printable(&claim.key);
@@ -39,8 +42,42 @@ pub fn release(address: &Address, which: &Release, out: Output) -> Result {
             // Go on even if nobody reads the output.
             result = out.print(&format!("{key}: ended the {ended} of {owner}"), &json);
         }
+        if let Some(text) = unexamined(&mut server, which)? {
+            out.warn(&text);
+        }
     }
     result
+}
+
+/// Returns the one owner that the arguments name, or `None` if several can match.
+fn exact_owner(which: &Release) -> Option<&[u8]> {
+    let glob = which.glob.as_ref().map(Pattern::as_str);
+    let name = glob.filter(|it| !it.is_empty() && Pattern::escape(it) == *it).map(str::as_bytes);
+    which.owner.as_ref().map(|it| it.as_encoded_bytes()).or(name)
+}
+
+/// Returns a warning if forgotten holds remain whose owners could match `--owner`.
+fn unexamined(server: &mut Server, which: &Release) -> Result<Option<String>> {
+    if which.glob.is_none() {
+        return Ok(None);
+    }
+    let (place, count) = match &which.key {
+        Some(_) if exact_owner(which).is_some() => return Ok(None),
+        Some(key) => {
+            let key = key.as_encoded_bytes();
+            let count = locks::read(server, key, None)?.map_or(0, |it| forgotten::in_lock(&it));
+            (spelling(key), Some(count as u64))
+        }
+        None => (server.name.clone(), forgotten::on_server(server)),
+    };
+    Ok(match count {
+        None => Some(format!("{place}: cannot check for forgotten holds without INFO")),
+        Some(0) => None,
+        Some(count) => Some(format!(
+            "{place} still has {}, which --owner can miss: use `redis-lock release KEY OWNER`",
+            forgotten::amount(count)
+        )),
+    })
 }
 
 fn find(server: &mut Server, which: &Release, out: Output) -> Result<Vec<Claim>> {
@@ -54,8 +91,9 @@ fn find(server: &mut Server, which: &Release, out: Output) -> Result<Vec<Claim>>
     match &which.key {
         Some(key) => keys.push((server.db(), key.as_encoded_bytes().to_vec())),
         None => locks::scan(server, "*", false, |lock| {
-            if lock.number("holders") + lock.number("waiters") > 1 || matches(&lock, "oldest-owner")
-            {
+            let hides_owners = lock.number("holders") + lock.number("waiters") > 1
+                || forgotten::is_owner(&lock.bytes("oldest-owner"));
+            if hides_owners || matches(&lock, "oldest-owner") {
                 keys.push((lock.number("db"), lock.bytes("key")));
             }
             Ok(())
@@ -75,14 +113,18 @@ fn find(server: &mut Server, which: &Release, out: Output) -> Result<Vec<Claim>>
         for (list, is_hold) in [("held-by", true), ("queue", false)] {
             for entry in lock.list(list) {
                 if matches(&entry, "owner") && (is_hold || !which.all) {
-                    claims.push(Claim {
-                        is_hold,
-                        db,
-                        key: key.clone(),
-                        owner: entry.bytes("owner"),
-                    });
+                    // The entry of a forgotten hold lacks the name that the operator has given.
+                    let owner = owner.map_or_else(|| entry.bytes("owner"), Vec::from);
+                    claims.push(Claim { is_hold, db, key: key.clone(), owner });
                 }
             }
+        }
+        // Only the server can tell whether a forgotten hold is that of a given name.
+        if let Some(owner) = exact_owner(which).filter(|_| which.glob.is_some())
+            && forgotten::in_lock(&lock) > 0
+            && locks::read(server, &key, Some(owner))?.is_some_and(|it| forgotten::in_lock(&it) > 0)
+        {
+            claims.push(Claim { is_hold: true, db, key, owner: owner.to_vec() });
         }
     }
     Ok(claims)

@@ -4,6 +4,7 @@ pub mod standstill;
 
 use crate::address::Address;
 use crate::failure::Result;
+use crate::forgotten;
 use crate::locks::{self, Fields};
 use crate::output::{Output, table, time};
 use crate::server::{Server, masters};
@@ -49,6 +50,11 @@ pub fn list(address: &Address, pattern: &str, only_waiting: bool, out: Output) -
             lines.push(line(row(&lock).join("\t"), &lock.text("server")));
             Ok(())
         })?;
+        if let Some(count @ 1..) = forgotten::on_server(server) {
+            let amount = forgotten::amount(count);
+            let text = format!("has {amount}, which this list can miss: use `redis-lock info KEY`");
+            progress.suspend(|| out.warn(&format!("{} {text}", server.name)));
+        }
     }
     if out.is_json {
         return Ok(());
@@ -64,17 +70,22 @@ pub fn info(address: &Address, key: &[u8], out: Output) -> Result {
     for mut server in masters(address)? {
         let Some(lock) = locks::read(&mut server, key, None)? else { continue };
         // A user who may read a lock need not have the permissions for these two commands.
-        let standstill = server.info("redislock").ok().map(|info| Standstill::read(&info));
+        let info = server.info("redislock").ok();
+        let standstill = info.as_ref().map(Standstill::read);
         let is_held = lock.number("holders") > 0;
         let other_dbs = if is_held { None } else { other_dbs(&mut server, key).ok() };
         let mut json = lock.json();
         json["db"] = json!(server.db());
         json["other-dbs"] = json!(other_dbs);
+        json["forgotten"] = json!(forgotten::in_lock(&lock));
         Standstill::add_to(&mut json, standstill.as_ref());
 
         let mut facts = Vec::new();
         if let Some(text) = standstill.as_ref().and_then(Standstill::text) {
             facts.push(text);
+        }
+        if forgotten::in_lock(&lock) > 0 {
+            facts.push(forgotten::EXPLANATION.to_owned());
         }
         if let Some(dbs) = &other_dbs {
             facts.extend(dbs.iter().map(|db| format!("database {db} has a lock with this key")));
@@ -91,6 +102,9 @@ pub fn info(address: &Address, key: &[u8], out: Output) -> Result {
         }
         if !is_held && other_dbs.is_none() {
             facts.push("cannot check other databases without LOCK.LIST".to_owned());
+        }
+        if !is_held && info.as_ref().is_some_and(|info| forgotten::in_info(info) > 0) {
+            facts.push("cannot check other databases for forgotten holds".to_owned());
         }
         for fact in facts {
             state += &format!("; {fact}");

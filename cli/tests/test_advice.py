@@ -1,4 +1,4 @@
-"""The advice of the log, of doctor and of the pages, followed literally. The next start loses nothing."""
+"""The advice of doctor and of the pages, followed literally. The next start loses nothing."""
 
 import re
 import shutil
@@ -52,17 +52,8 @@ def fragile(site: Site, request: pytest.FixtureRequest) -> Fragile:
     return Fragile(site, request.param)
 
 
-def test_the_warning_of_the_log_about_the_aof(fragile: Fragile) -> None:
-    [advice] = re.findall(r"appendonly is no.*", (fragile.server.folder / "log").read_text())
-    assert "Run CONFIG SET appendonly yes" in advice
-    assert "when the AOF is complete" in advice
-    fragile.server.call("CONFIG", "SET", "appendonly", "yes")
-    fragile.await_aof()
-    fragile.save(advice, "appendonly yes")
-    fragile.expect_no_loss()
-
-
 def test_the_fixes_of_doctor_for_the_aof(site: Site, fragile: Fragile) -> None:
+    fragile.server.call("LOCK.GUARD", "k", fragile.token, "SET", "data", "kept")
     fragile.server.call(*faults(site)["WARN appendonly"]["fix"].split())
     advice = faults(site)["WARN saved"]["fix"]
     fragile.await_aof()

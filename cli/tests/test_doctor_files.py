@@ -70,11 +70,11 @@ def test_preload_file_hides_no_failure(site: Site) -> None:
 
 @pytest.mark.parametrize("is_cured", [True, False])
 @pytest.mark.parametrize("name", NAMES)
-def test_another_name_of_a_data_file_frees_the_locks(site: Site, name: str, is_cured: bool) -> None:
+def test_another_name_of_a_data_file_costs_holders_their_locks(site: Site, name: str, is_cured: bool) -> None:
     """The two names differ only in their case."""
     files = ["appendonly no", "save 3600 1", "stop-writes-on-bgsave-error no"] if name == "dbfilename" else []
     server = site.use(*GOOD, *files, f"{name} Data")
-    server.call("LOCK.ACQUIRE", "k", "alice", LEASE_MS)
+    token = server.call("LOCK.ACQUIRE", "k", "alice", LEASE_MS)
     assert saved(site) == "PASS"
     replace(site, f"{name} Data", f"{name} data")
     found = faults(site)["WARN saved"]
@@ -83,7 +83,8 @@ def test_another_name_of_a_data_file_frees_the_locks(site: Site, name: str, is_c
         replace(site, f"{name} data", found["fix"].split(": ")[1])
         assert saved(site) == "PASS"
     restart(server)
-    assert is_free(server, "k") != is_cured
+    assert server.call("LOCK.FENCE", "k", token) == is_cured
+    assert not is_free(server, "k")
 
 
 def test_a_directory_that_differs_only_in_its_case(site: Site) -> None:

@@ -23,7 +23,7 @@ CHECKS = ["loadmodule", "saved", "directory"]
 def use_broken(site: Site, *settings: str) -> Server:
     """The server's file fails the next start. `good.conf` is its former text."""
     require_namespaces()
-    server = site.use(*GOOD, "redislock.quarantine yes", f"unixsocket {site.folder}/socket", *settings)
+    server = site.use(*GOOD, "redislock.confirm-grants yes", f"unixsocket {site.folder}/socket", *settings)
     shutil.copy(server.folder / "redis.conf", site.folder / "good.conf")
     replace(site, LINE, f"{LINE}\n{LINE}")
     # Two processes that have just started can have used the same CPU time.

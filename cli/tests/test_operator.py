@@ -130,8 +130,7 @@ def test_info_calls_no_lock_free_in_a_quarantine_or_on_a_replica(site: Site) -> 
     text = site.shell(f"redis-lock -u {url(replica)} info k").stdout
     assert "replica" in text
     assert "free" not in text
-    site.server.kill()
-    assert site.server.start("--redislock.quarantine", "yes")
+    site.use("redislock.quarantine yes")
     text = site.shell("redis-lock info k").stdout
     assert "quarantine (start)" in text
     assert "free" not in text

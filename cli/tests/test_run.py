@@ -136,4 +136,6 @@ def test_a_wait_survives_a_restart(site: Site) -> None:
     eventually("it waits", lambda: site.server.waiters("k"))
     site.server.kill()
     assert site.server.start()
+    eventually("it waits again", lambda: site.server.waiters("k"))
+    site.server.call("LOCK.RELEASE", "k", "other")
     job.read("ran")

@@ -4,6 +4,7 @@ import os
 import signal
 
 import pytest
+from crashes import lease_file
 from servers import eventually
 from site_under_test import Site, is_running
 from test_terminal import Terminal, terminal
@@ -41,6 +42,7 @@ def test_top_marks_an_owner_that_it_cuts(site: Site, terminal: Terminal) -> None
 
 def test_top_shows_a_quarantine_while_it_lasts(site: Site, terminal: Terminal) -> None:
     site.server.kill()
+    lease_file(site.server).unlink(missing_ok=True)
     assert site.server.start("--redislock.quarantine", "yes")
     [state] = site.json("top")[0]["servers"]
     assert state["quarantine-cause"] == "start"

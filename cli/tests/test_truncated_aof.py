@@ -43,9 +43,10 @@ def test_the_next_start_tears_a_commit_unless_the_aof_was_rewritten(server: Serv
 
 
 @with_and_without_cure
-def test_the_next_start_loses_a_lock_unless_the_aof_was_rewritten(server: Server, is_cured: bool) -> None:
+def test_the_next_start_costs_a_holder_its_lock_unless_the_aof_was_rewritten(server: Server, is_cured: bool) -> None:
     if is_cured:
         cure(server)
-    assert server.call("LOCK.ACQUIRE", "later", "alice", LEASE_MS)
+    token = server.call("LOCK.ACQUIRE", "later", "alice", LEASE_MS)
     restart(server)
-    assert is_free(server, "later") != is_cured
+    assert server.call("LOCK.FENCE", "later", token) == is_cured
+    assert not is_free(server, "later")

@@ -13,6 +13,7 @@ mod library;
 mod link;
 mod next_start;
 mod process;
+mod restart;
 mod saved;
 mod sentinel;
 mod settings;
@@ -44,6 +45,8 @@ const CHECKS: &[(&str, Check)] = &[
     ("retire", |facts, _| settings::retire(facts)),
     ("writes", |facts, _| facts.access.writes.clone().or(facts.master().and(Some(IRRELEVANT)))),
     ("grant", |facts, group| Some(grant::grant(facts, group))),
+    ("lease-file", |facts, _| restart::lease_file(facts)),
+    ("forgotten", |facts, _| restart::forgotten(facts)),
     ("loadmodule", |facts, _| next_start::loadmodule(facts)),
     ("saved", |facts, _| saved::saved(facts)),
     ("directory", next_start::directory),

@@ -120,6 +120,9 @@ fn check_recovery(
     if master.text("redislock_quarantine_cause") == "doubt" {
         return Err(new.failure("grants no locks, because it is in doubt"));
     }
+    if master.text("redislock_lease_file") == "missing" {
+        return Err(new.failure("grants no locks, because it cannot use its lease file"));
+    }
     new.try_write()?;
     sentinels.latest()?;
     match sentinels.reports().find(|report| !report.names(place, &new.id())) {

@@ -19,6 +19,7 @@ mod undo;
 
 use crate::address::Address;
 use crate::failure::{FAILED, Failure, Result};
+use crate::forgotten;
 use crate::output::Output;
 use changes::Changes;
 use copier::Copier;
@@ -38,6 +39,10 @@ const CURE: &str = "keep using the old server, and empty the new one before you 
 pub fn move_out(from: &Address, to: &Address, keys_only: &[String], out: Output) -> Result {
     let (mut old, mut new) = refusals::fit_servers(from, to, keys_only)?;
     Fence::rehearse(&mut old)?;
+    if let Some(count @ 1..) = forgotten::on_server(&mut old) {
+        let amount = forgotten::amount(count);
+        out.warn(&format!("{} has {amount}, so a client may still work under a lock", old.name));
+    }
     let mut changes = Changes::follow(&old.host)?;
     let mut policies = Vec::new();
     if let Some(policy) = Policy::read(&mut old, &mut [&mut changes.server])? {

@@ -7,6 +7,7 @@ use crate::args::{CONFLICT, Run};
 use crate::clock::now;
 use crate::connect_timeout;
 use crate::failure::{Failure, NO_SERVER, Result};
+use crate::forgotten;
 use crate::output::Output;
 use crate::server::{check_login, find_masters};
 use redis_lock_client::{Error, ErrorKind, Guard, Lock};
@@ -34,6 +35,11 @@ pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<
             Some(Obstacle::Value) if !args.no_wait => {
                 out.warn(&format!("{}: waiting, but {NO_LOCK}", args.keys.join(" ")));
                 true
+            }
+            Some(Obstacle::Holder(owner)) if forgotten::is_owner(&owner) && !args.no_wait => {
+                let keys = args.keys.join(" ");
+                out.warn(&format!("{keys}: waiting, because {}", forgotten::EXPLANATION));
+                false
             }
             _ => false,
         };
@@ -138,6 +144,9 @@ fn refusal(
     // With `Kind::Majority`, it is not enough: competing requests may each have won a minority.
     let is_plain = error.server().is_none() && !matches!(address.kind, Kind::Majority);
     match obstacle {
+        Some(Obstacle::Holder(owner)) if forgotten::is_owner(&owner) => {
+            Failure::new(code, forgotten::EXPLANATION)
+        }
         Some(Obstacle::Holder(_)) => Failure::new(code, "others hold the lock"),
         Some(Obstacle::ExpiringString) => {
             let text = "the key holds a string that expires: a client of another kind may hold it";

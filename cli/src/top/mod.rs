@@ -31,7 +31,7 @@ pub fn top(address: Address, out: Output) -> Result {
     drop(progress);
     if out.is_json {
         std::thread::sleep(INTERVAL);
-        let Sample { held, waiters, grants_per_s, locks, servers, .. } =
+        let Sample { held, forgotten, waiters, grants_per_s, locks, servers, .. } =
             sampler.take(&Query::default())?;
         let locks: Vec<_> = locks.iter().map(Fields::json).collect();
         let server = |(name, standstill): &(String, Standstill)| {
@@ -41,6 +41,7 @@ pub fn top(address: Address, out: Output) -> Result {
         };
         let json = json!({
             "held": held, "waiters": waiters, "grants-per-s": grants_per_s, "locks": locks,
+            "forgotten": forgotten,
             "servers": servers.iter().map(server).collect::<Vec<_>>(),
         });
         return out.print("", &json);

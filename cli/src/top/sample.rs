@@ -3,6 +3,7 @@
 use crate::address::Address;
 use crate::clock::now;
 use crate::failure::Result;
+use crate::forgotten;
 use crate::locks::{self, Fields};
 use crate::server::masters;
 use crate::show::standstill::Standstill;
@@ -51,6 +52,7 @@ impl Query {
 #[derive(Default)]
 pub struct Sample {
     pub held: u64,
+    pub forgotten: u64,
     pub waiters: u64,
     pub grants_per_s: Option<u64>,
     pub locks: Vec<Fields>,
@@ -96,6 +98,7 @@ impl Sampler {
             let count = |name| info.get::<u64>(&format!("redislock_{name}")).unwrap_or_default();
             sample.servers.push((server.name.clone(), Standstill::read(&info)));
             sample.held += count("locks");
+            sample.forgotten += forgotten::in_info(&info);
             sample.waiters += count("waiters") + count("queued");
             grants += count("grants_at_once") + count("grants_after_wait");
             if query.shows_stats {

@@ -4,6 +4,7 @@ use super::sample::{ORDERS, Query, Sample, place};
 use super::table;
 use crate::columns::wrap;
 use crate::failure::Result;
+use crate::forgotten;
 use crate::output::printable;
 use crate::show::describe;
 use crate::stats::no_families;
@@ -79,8 +80,8 @@ impl Screen {
         }
     }
 
-    /// Returns the totals or the latest error, a line for each server that grants nothing, and the
-    /// period of the families.
+    /// Returns the totals or the latest error, the forgotten holds, a line for each server that
+    /// grants nothing, and the period of the families.
     fn head(&self, width: usize) -> Text<'static> {
         let Sample { held, waiters, grants_per_s, .. } = self.sample;
         let grants = grants_per_s.map_or("-".to_owned(), |it| it.to_string());
@@ -92,6 +93,10 @@ impl Screen {
             Some(trouble) => alarm(trouble).collect(),
             None => vec![Line::from(totals).bold()],
         };
+        if self.sample.forgotten > 0 {
+            let amount = forgotten::amount(self.sample.forgotten);
+            lines.extend(alarm(&format!("{amount}, which the table can miss")));
+        }
         for (name, standstill) in &self.sample.servers {
             if let Some(text) = standstill.text() {
                 lines.extend(alarm(&format!("{name}: {text}")));
