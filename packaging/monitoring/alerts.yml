@@ -7,10 +7,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} grants no locks after an internal error"
       - alert: RedisLockQuarantine
-        expr: redis_script_values{key="redislock_quarantine_left_ms"} > 0
+        expr: >
+          redis_script_values{key="redislock_quarantine_left_ms"} > 0
+          unless ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 7
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} has granted no locks for five minutes: see redislock_quarantine_cause and redislock_doubt_reason in INFO"
+      # The cause 7 is `crash`. This wait usually lasts half a minute, so the alert has no delay.
+      - alert: RedisLockCrashWait
+        expr: >
+          redis_script_values{key="redislock_quarantine_left_ms"} / 1000 > 0
+          and ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 7
+        annotations:
+          summary: "{{ $labels.instance }} grants no locks for {{ $value | humanizeDuration }}, because its machine has crashed, or its lease file was damaged"
+      - alert: RedisLockNoLeaseFile
+        expr: redis_script_values{key="redislock_lease_file"} == 0
+        annotations:
+          summary: "{{ $labels.instance }} grants and extends no locks, because it cannot use its lease file"
+      # Most forgotten holds end within seconds, when their owners release them. A replica also counts deleted locks.
+      - alert: RedisLockForgottenHolds
+        expr: >
+          redis_script_values{key="redislock_forgotten"} > 0
+          unless on (instance) redis_instance_info{role="slave"}
+        for: 5m
+        annotations:
+          summary: "Forgotten holds on {{ $labels.instance }} have kept keys closed for five minutes: {{ $value }} now"
       # A master that only waits has the value 2, and RedisLockQuarantine reports it.
       - alert: RedisLockTwoHolders
         expr: redis_script_values{key="redislock_one_holder"} == 0

@@ -46,6 +46,43 @@ tests:
           - {labels: '{alertname="RedisLockTwoHolders", instance="bad"}', value: 1}
           - {labels: '{alertname="RedisLockUnconfirmed", instance="bad"}', value: 1}
           - {labels: '{alertname="RedisLockWaitsRefused", instance="bad"}', value: 1}
+  - name: restarts and evictions
+    interval: 1m
+    input_series:
+      - {series: 'redis_script_values{instance="good", key="redislock_lease_file"}', values: 1x20}
+      - {series: 'redis_script_values{instance="replica", key="redislock_lease_file"}', values: -1x20}
+      - {series: 'redis_script_values{instance="full disk", key="redislock_lease_file"}', values: 1x9 0 1x9}
+      - {series: 'redis_script_values{instance="good", key="redislock_forgotten"}', values: 0x8 40 2 0x9}
+      - {series: 'redis_script_values{instance="long leases", key="redislock_forgotten"}', values: 3x10 0x9}
+      - {series: 'redis_script_values{instance="replica", key="redislock_forgotten"}', values: 3x20}
+      - {series: 'redis_instance_info{instance="replica", role="slave"}', values: 1x20}
+      - {series: 'redis_script_values{instance="short wait", key="redislock_quarantine_left_ms"}', values: 0x9 33000 0x9}
+      - {series: 'redis_script_values{instance="short wait", key="redislock_quarantine_cause"}', values: 0x9 7 0x9}
+      # It gets one alert, not RedisLockQuarantine too.
+      - {series: 'redis_script_values{instance="long wait", key="redislock_quarantine_left_ms"}', values: 720000-60000x12 0x7}
+      - {series: 'redis_script_values{instance="long wait", key="redislock_quarantine_cause"}', values: 7x11 0x8}
+      - {series: 'redis_script_values{instance="doubt", key="redislock_quarantine_left_ms"}', values: 720000-60000x12 0x7}
+      - {series: 'redis_script_values{instance="doubt", key="redislock_quarantine_cause"}', values: 4x11 0x8}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RedisLockCrashWait", instance="long wait"}', value: 1}
+          - {labels: '{alertname="RedisLockCrashWait", instance="short wait"}', value: 1}
+          - {labels: '{alertname="RedisLockForgottenHolds", instance="long leases"}', value: 1}
+          - {labels: '{alertname="RedisLockNoLeaseFile", instance="full disk"}', value: 1}
+          - {labels: '{alertname="RedisLockQuarantine", instance="doubt"}', value: 1}
+      # Each alert ends with its cause.
+      - expr: ALERTS
+        eval_time: 12m
+        exp_samples: []
+    alert_rule_test:
+      - alertname: RedisLockCrashWait
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {instance: long wait, key: redislock_quarantine_left_ms}
+            exp_annotations:
+              summary: long wait grants no locks for 3m 0s, because its machine has crashed, or its lease file was damaged
   - name: waiters without a hand-over
     interval: 1m
     input_series:

@@ -2,8 +2,9 @@
 //! test-monitoring` tests the alerts and the dashboard with a real Prometheus.
 
 use crate::read;
-use crate::support::{Client, Server, replica_of};
+use crate::support::{Client, Server, eventually, replica_of};
 use std::collections::BTreeSet;
+use std::fs;
 
 fn names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let words = text.split(|it: char| !it.is_alphanumeric() && it != '_');
@@ -46,6 +47,41 @@ fn the_script_for_the_exporter_returns_all_fields_wherever_info_does() {
         redis::from_redis_value::<Vec<String>>(reply).expect("a list").len()
     };
     assert_eq!([count(replica.client()), count(user)], [2 * fields; 2]);
+}
+
+/// Returns the number that the script exports for a field of INFO.
+fn exported(client: &mut Client, field: &str) -> String {
+    let reply = client.call(&["EVAL", &read("packaging/monitoring/redislock.lua"), "0"]);
+    let words: Vec<String> = redis::from_redis_value(reply).expect("a list");
+    words.chunks(2).find(|pair| pair[0] == field).expect("the field")[1].clone()
+}
+
+/// The alerts compare these numbers.
+#[test]
+fn the_script_exports_forgotten_holds_the_wait_and_the_state_of_the_lease_file() {
+    let mut server = Server::with(&["appendonly no", r#"save """#]);
+    let file = server.directory().join(format!("redislock-{}.leases", server.port()));
+    server.client().acquired("report", "alice", 600_000);
+    server.kill();
+    server.start_again();
+    assert_eq!(exported(&mut server.client(), "redislock_forgotten"), "1");
+    assert_eq!(exported(&mut server.client(), "redislock_lease_file"), "1");
+
+    server.kill();
+    fs::write(&file, "damaged").expect("our own file");
+    server.start_again();
+    let mut client = server.client();
+    assert_eq!(exported(&mut client, "redislock_quarantine_cause"), "7");
+
+    // A folder in the place of the next file stops root too.
+    fs::create_dir(file.with_added_extension("new")).expect("our own folder");
+    fs::remove_file(&file).expect("our own file");
+    eventually("the file is missed", || {
+        (client.info("redislock_lease_file") == "missing").then_some(())
+    });
+    assert_eq!(exported(&mut client, "redislock_lease_file"), "0");
+    client.say("CONFIG SET redislock.allow-second-holder yes");
+    assert_eq!(exported(&mut client, "redislock_lease_file"), "-1");
 }
 
 #[test]
