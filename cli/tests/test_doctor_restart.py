@@ -93,7 +93,7 @@ def test_the_wait_after_a_crash_ends_by_itself(site: Site) -> None:
     server = site.use(*WITHOUT_AOF)
     server.call("LOCK.ACQUIRE", "k", "alice", 5_000)
     crash_machine(server)
-    assert "nothing is granted for" in (server.folder / "log").read_text()
+    eventually("the wait begins", lambda: "nothing is granted for" in (server.folder / "log").read_text())
     site.shell("redis-lock doctor --wait 1m")
     assert "WARN quarantine" not in faults(site)
 
