@@ -11,6 +11,7 @@ mod clock;
 mod cluster;
 mod confirmed;
 mod failover;
+mod forgetting;
 mod history;
 mod one_server;
 #[path = "../open_files.rs"]

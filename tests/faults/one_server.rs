@@ -1,8 +1,9 @@
-//! Faults of a single server: crashes, pauses and a wrong clock.
+//! Faults of a single server: crashes, pauses, a wrong clock and a lost directory.
 
 use crate::campaign::Campaign;
 use crate::clients::{Clients, USUAL};
 use crate::clock::WallClock;
+use crate::forgetting::lease_file;
 use crate::history::Rule;
 use crate::support::{Server, pass};
 use crate::target::{KEY, LONG_MAX_TTL, LONG_TTL, QUARANTINE, Target, allow_long_ttl};
@@ -56,15 +57,13 @@ fn a_server_with_a_safe_aof_keeps_all_promises() {
     let grants = clients.stop();
     server.assert_healthy();
     campaign.check(&grants, &Rule::ALL);
-    aim(&mut server).assert_one_holder();
+    aim(&mut server, Server::crash).assert_one_holder();
 }
 
-/// Kills the server just after a grant.
-fn aim(server: &mut Server) -> Target {
-    allow_long_ttl(server);
-    server.configure(&[LONG_MAX_TTL]);
+/// Injects a fault just after a grant.
+fn aim(server: &mut Server, fault: fn(&mut Server)) -> Target {
     let mut target = Target::acquire(KEY, LONG_TTL, server.port());
-    server.crash();
+    fault(server);
     target.contest(server.port(), &[QUARANTINE]);
     target
 }
@@ -114,57 +113,43 @@ fn inject(fault: Fault, campaign: &mut Campaign, clock: &WallClock, server: &mut
     }
 }
 
-/// Runs a server that loses its latest grants whenever it is killed.
-fn forgetful_server(settings: &[&str], promised: &[Rule]) -> Target {
-    #[derive(Clone, Copy, Debug)]
-    enum End {
-        Kill,
-        KillInARow,
-        KillAndLoseAll,
-        KillAfterSave,
-        ShutDown,
-    }
-    use End::*;
-    let mut campaign = Campaign::start(8);
+/// Runs a server that loses its lease file whenever it is killed, as in a container without a volume.
+fn server_without_a_volume(settings: &[&str], promised: &[Rule]) -> Target {
+    let replace = |server: &mut Server| {
+        server.kill();
+        fs::remove_file(lease_file(server)).expect("a lease file");
+        server.start_again();
+    };
+    let mut campaign = Campaign::start(4);
     let mut server = Server::with(settings);
     let clients = Clients::start(&[server.port()], USUAL, campaign.random.u64(..));
     while campaign.next_trial() {
         clients.await_grants();
         pass(campaign.up_to(300));
-        let end = campaign.choose(&[Kill, KillInARow, KillAndLoseAll, KillAfterSave, ShutDown]);
-        match end {
-            Kill => {}
-            KillInARow => {
-                for _ in 0..4 {
-                    server.crash();
-                    pass(campaign.up_to(50));
-                }
-            }
-            KillAndLoseAll => drop(fs::remove_file(server.directory().join("dump.rdb"))),
-            KillAfterSave => {
-                server.client().say("SAVE");
-                pass(campaign.up_to(100));
-            }
-            // SHUTDOWN closes the connection without a reply, so the error is ignored.
-            ShutDown => drop(server.client().try_call(&["SHUTDOWN", "SAVE"])),
+        // A later start can fall into the quarantine of an earlier one.
+        for _ in 0..campaign.random.u8(1..4) {
+            campaign.record(Fault::Kill);
+            replace(&mut server);
+            pass(campaign.up_to(50));
         }
-        server.crash();
     }
     clients.await_grants();
     let grants = clients.stop();
     server.assert_healthy();
     campaign.check(&grants, promised);
-    aim(&mut server)
+    allow_long_ttl(&server);
+    server.configure(&[LONG_MAX_TTL]);
+    aim(&mut server, replace)
 }
 
 #[test]
-fn quarantine_protects_locks_that_a_server_forgot() {
+fn quarantine_protects_the_locks_of_a_lost_directory() {
     let settings = ["redislock.quarantine yes", "redislock.max-ttl-ms 400"];
-    forgetful_server(&settings, &Rule::OF_FAILOVERS).assert_one_holder();
+    server_without_a_volume(&settings, &Rule::OF_FAILOVERS).assert_one_holder();
 }
 
-/// Shows that quarantine is necessary: without it, a crash can give one lock to two clients.
+/// Shows that quarantine is necessary: a lost directory looks like a first start.
 #[test]
-fn without_quarantine_forgotten_locks_get_a_second_holder() {
-    forgetful_server(&[], &[Rule::UniqueTokens, Rule::RisingTokens]).assert_two_holders();
+fn without_quarantine_a_lost_directory_gives_a_second_holder() {
+    server_without_a_volume(&[], &[Rule::UniqueTokens, Rule::RisingTokens]).assert_two_holders();
 }

@@ -4,7 +4,7 @@
 use crate::history::Rule;
 use crate::support::grant::{Grant, deadline, lock, time};
 use crate::support::links::{Links, PATIENCE, Reply};
-use crate::support::{Client, Server, eventually};
+use crate::support::{Client, Server, eventually, until};
 use std::time::Duration;
 
 /// No other client uses this key, or the keys just below it.
@@ -59,6 +59,25 @@ impl Target {
             Reply::Number(_) | Reply::Nil => Some(()),
             Reply::Error(code) => final_errors.contains(&code.as_str()).then_some(()),
             Reply::Lost => None,
+        });
+    }
+
+    /// Alice releases the lock, and then Bob gets and releases it. Her lease is too long to explain
+    /// his grant.
+    pub fn hand_over(&mut self, port: u16) {
+        self.release(ALICE, port);
+        if self.grants.iter().all(|grant| grant.owner != BOB) {
+            until("Bob gets the lock", || matches!(self.ask(BOB, port), Reply::Number(_)));
+        }
+        self.release(BOB, port);
+    }
+
+    fn release(&mut self, owner: u64, port: u16) {
+        let grant = self.grants.iter_mut().find(|grant| grant.owner == owner).expect("a grant");
+        grant.released = Some(time());
+        let request = format!("LOCK.RELEASE {} {owner}", lock(self.key));
+        until("the server replies to a release", || {
+            matches!(call(port, &request), Reply::Number(_))
         });
     }
 
