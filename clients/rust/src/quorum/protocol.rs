@@ -7,9 +7,12 @@
 //!            a majority has token T
 //! Acquiring ───────────────────────▶ Held ──┐ extends the lease,
 //!     │                               │ ◀───┘ again and again
-//!     └── no majority, or too late ───┴──▶ Failed or Lost (releases everywhere)
+//!     └── no majority, or too late ───┴──▶ Failed or Lost
 //!                                     lease lost, or released
 //! ```
+//!
+//! A failed attempt releases the lock on all servers at once. A lost one does so at
+//! [`Event::Release`].
 //!
 //! The client proposes a fencing token, and each server grants the lock with this token or a larger
 //! one. Usually, all servers grant the same token, so the client needs only one round trip. If the
@@ -169,9 +172,10 @@ impl Attempt {
 
     pub fn step(&mut self, now: BootTime, event: Event) {
         match (event, self.phase) {
-            (_, Phase::Failed { .. } | Phase::Lost(_)) => {}
+            (_, Phase::Failed { .. } | Phase::Lost(Loss::Released)) => {}
             (Event::Release, _) => self.end(Phase::Lost(Loss::Released)),
-            (_, Phase::Held(_)) if now >= self.valid_until => self.end(Phase::Lost(Loss::Expired)),
+            (_, Phase::Lost(_)) => {}
+            (_, Phase::Held(_)) if now >= self.valid_until => self.lose(Loss::Expired),
             _ if now >= self.valid_until => self.end(Phase::Failed { is_held: false }),
             (Event::Timer, Phase::Acquiring) if now >= self.deadline => {
                 for server in &mut self.servers {
@@ -263,12 +267,18 @@ impl Attempt {
             (Operation::Extend(_), Reply::NotHeld) => {
                 self.servers[index].kept = Some(false);
                 if !self.is_majority(|server| server.kept != Some(false)) {
-                    return self.end(Phase::Lost(Loss::Ended));
+                    return self.lose(Loss::Ended);
                 }
                 self.send(index, Operation::Acquire(token));
             }
             _ => {}
         }
+    }
+
+    /// Sends nothing, because the work may still run. A server that has crashed, or has evicted the
+    /// lock, keeps the key closed until the release.
+    fn lose(&mut self, loss: Loss) {
+        self.phase = Phase::Lost(loss);
     }
 
     /// Releases the lock on all servers, because even a server that has not replied may have

@@ -43,6 +43,10 @@ fn ends(phase: Phase) -> Outcome {
     (phase, to_all(Operation::Release))
 }
 
+fn loses(loss: Loss) -> Outcome {
+    (Phase::Lost(loss), Vec::new())
+}
+
 impl Dialogue {
     fn start() -> Self {
         let timing = Timing { ttl: TTL, timeout: TIMEOUT };
@@ -66,6 +70,11 @@ impl Dialogue {
 
     fn reply(&mut self, ms: u64, server: usize, reply: Reply) -> Outcome {
         self.0.step(at(ms), Event::Reply(server, reply));
+        (self.0.phase(), self.0.take_requests())
+    }
+
+    fn release(&mut self, ms: u64) -> Outcome {
+        self.0.step(at(ms), Event::Release);
         (self.0.phase(), self.0.take_requests())
     }
 
@@ -141,10 +150,11 @@ fn a_lock_ends_when_a_majority_loses_it_or_its_validity_ends() {
     let mut dialogue = Dialogue::held();
     dialogue.timer(1_000);
     dialogue.reply(1_001, 0, Reply::NotHeld);
-    assert_eq!(dialogue.reply(1_002, 1, Reply::NotHeld), ends(Phase::Lost(Loss::Ended)));
+    assert_eq!(dialogue.reply(1_002, 1, Reply::NotHeld), loses(Loss::Ended));
+    assert_eq!(dialogue.release(1_003), ends(Phase::Lost(Loss::Released)));
 
     let end = (TTL - drift(TTL)).as_millis() as u64;
-    assert_eq!(Dialogue::held().reply(end, 2, held(7)), ends(Phase::Lost(Loss::Expired)));
+    assert_eq!(Dialogue::held().reply(end, 2, held(7)), loses(Loss::Expired));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tests locks on a majority of independent servers.
 
 use super::nodes::{Nodes, client_on};
-use super::support::{Server, compile, now};
-use super::{KEY, LONG, SECOND, SHORT, expect_extension, kind_of, release, until};
+use super::support::{Server, compile, now, pass};
+use super::{KEY, LONG, SECOND, SHORT, calls_of, expect_extension, kind_of, release, until};
 use redis_lock_client::ErrorKind;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +52,7 @@ async fn a_lock_is_lost_when_its_majority_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_is_broken_on_a_majority_is_lost() {
+async fn a_lock_that_is_broken_on_a_majority_is_lost_and_waits_for_its_release() {
     let nodes = Nodes::start(3, &[]);
     let guard = nodes.lock().ttl(SHORT).acquire().await.expect("a free lock");
     // The holder acquires the lock again on a server that lost it, so the test breaks the lock
@@ -64,6 +64,12 @@ async fn a_lock_that_is_broken_on_a_majority_is_lost() {
         guard.is_lost()
     });
     assert!(guard.lost().await.to_string().contains("somebody broke it"));
+    // After a crash or an eviction, an early release would open the key while the work still runs.
+    pass(SECOND / 2);
+    let mut third = nodes.0[2].client();
+    assert_eq!(calls_of(&mut third, "lock.release"), 0);
+    assert_eq!(kind_of(guard.release().await), Some(ErrorKind::Lost));
+    until("the lock is released", || calls_of(&mut third, "lock.release") > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
