@@ -388,6 +388,16 @@ def test_laravel_keeps_its_rules_for_owners(site: Site, suite: str) -> None:
     assert 600_000 < site.server.call("LOCK.INFO", "k")["held-by"][0]["ttl-ms"] <= 900_000
 
 
+def test_laravel_frees_a_forgotten_hold_by_force(site: Site, suite: str) -> None:
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    site.server.evict_all()
+    code = r"""
+        $store = new RedisLock\LaravelStore($locks, 900, new Illuminate\Redis\RedisManager(null, 'predis', []));
+        $store->lock('k')->forceRelease();
+        say($store->lock('k')->get());"""
+    assert with_locks(site, suite, code) == "[true]"
+
+
 class Fpm:
     """PHP-FPM with one worker. It runs the examples of the page: the first, and then the one with SESSION."""
 

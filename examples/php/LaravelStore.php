@@ -6,6 +6,7 @@
 // - No lease may exceed `redislock.max-ttl-ms`, so lower `$foreverSeconds` if your limit is lower. The scheduler's
 //   `withoutOverlapping` asks for 24 hours, unless you pass it fewer minutes.
 // - If the key still holds a lock of Laravel's own store, `get` and `block` throw.
+// - If a crash or an eviction has taken a hold, `restoreLock` cannot release it. Its lease ends it, or `forceRelease`.
 // - A forked child can release its parent's lock.
 
 declare(strict_types=1);
@@ -110,6 +111,11 @@ final class LaravelLock extends Lock
     public function forceRelease(): void
     {
         $this->locks->connection->send('DEL', $this->name);
+        // A hold that a crash or an eviction has taken may have no key, so DEL can miss it.
+        $hold = $this->currentHold();
+        if ($hold !== null && str_starts_with($hold->owner, 'redislock:forgotten:')) {
+            $hold->release();
+        }
     }
 
     protected function getCurrentOwner(): ?string

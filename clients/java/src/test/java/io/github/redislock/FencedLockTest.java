@@ -142,6 +142,16 @@ class FencedLockTest extends Scene {
     }
 
     @Test
+    void forceUnlockFreesAHoldThatTheServerHasEvicted() {
+        take("k");
+        server.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1");
+        eventually("the lock is evicted", () -> server.redis().exists("k") == 0);
+        server.call("CONFIG", "SET", "maxmemory", "0");
+        assertTrue(lock.forceUnlock());
+        assertTrue(lock.tryLock());
+    }
+
+    @Test
     void thousandsOfHeldNamesAreAllRemembered() {
         for (int name = 0; name < 5000; name++) locks.lock("n" + name, LONG).lock();
         assertEquals(5000, server.redis().dbsize());
