@@ -111,6 +111,13 @@ class Single:
         self.server.kill()
         assert self.server.start(*options)
 
+    def restart_in_quarantine(self) -> None:
+        """Only a server that has lost its lease file waits at its start."""
+        self.server.kill()
+        self.server.lease_file.unlink()
+        assert self.server.start("--redislock.quarantine", "yes")
+        self.wait_until_ready()
+
     def proxy(self) -> Proxy:
         proxy = Proxy(self.server.port)
         self.cleanup.callback(proxy.kill)

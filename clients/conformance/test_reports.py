@@ -44,8 +44,7 @@ def test_refused_release_is_logged_once(scene: Scene) -> None:
 
 @pytest.mark.setups("single", "cluster", "distant")  # Confirmed grants replace the quarantine.
 def test_quarantine_is_logged_once(scene: Scene) -> None:
-    scene.setup.restart("--redislock.quarantine", "yes")
-    scene.setup.wait_until_ready()
+    scene.setup.restart_in_quarantine()
     waiter = scene.waiter()
     (owner,) = scene.queue()
     scene.server.call("LOCK.ACQUIRE", "k", "other", LONG, "QUEUE", LONG)
