@@ -14,6 +14,8 @@ The protocol of a worker follows. "The work" is the code that runs while the loc
     sentinel_user=NAME          the login for the sentinels
       sentinel_password=TEXT
     one_thread=1                an event loop with several threads gets only one, so that `busy=` blocks it
+    linger=1                    the work of `go` outlasts the loss of its lock: it prints `lingers` in place of
+                                  `stopped`, and ends at `done`; the worker stays until its input ends
     LOCK                        the lock for `go`
 
 A `LOCK` is `key=KEY`, or `key=KEY,KEY` for several keys. Any of these options can follow: `ttl=`, `wait=`, `at_least=`,

@@ -2,11 +2,12 @@
 
 import signal
 import threading
+from collections.abc import Callable
 
 import pytest
 from proxy import Rewrite
 from scene import LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, holders, share_locks
-from servers import PATIENCE_S, eventually
+from servers import PATIENCE_S, Server, eventually
 from site_under_test import Site
 
 pytestmark = pytest.mark.parametrize("holder", holders("php", "symfony", "laravel", "ruby"), ids=str)
@@ -123,14 +124,30 @@ def test_a_grant_that_has_expired_on_its_way_starts_no_work(site: Site, holder: 
     alice.read("taken" if holder.example == "laravel" else "lost")
 
 
-def test_a_restart_without_data_ends_the_hold(site: Site, holder: Holder) -> None:
+def crash(server: Server) -> None:
+    server.kill()
+    assert server.start()
+
+
+@pytest.mark.parametrize("fault", [crash, Server.evict_all])
+def test_one_holder_without_an_aof(site: Site, holder: Holder, fault: Callable[[Server], None]) -> None:
     alice = holder.start(site, site.server.port, Settings())
     ask(alice, "lock k", "held")
-    site.server.kill()
-    assert site.server.start()
-    token = site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    fault(site.server)
+    # Her first guard can meet the closed connection.
+    eventually("she hears of her loss", lambda: ask(alice, "guard SET data alice", "") == "lost")
+    assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "QUEUE", 600_000) is None, "she still works"
     ask(alice, "done", "lost")
-    assert site.server.call("LOCK.FENCE", "k", token) == 1
+    assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000), "she has released the lock"
+    assert not site.server.call("EXISTS", "data")
+
+
+def test_a_release_after_a_restart_finds_the_loss_and_frees_the_key(site: Site, holder: Holder) -> None:
+    alice = holder.start(site, site.server.port, Settings())
+    ask(alice, "lock k", "held")
+    crash(site.server)
+    ask(alice, "done", "lost")
+    assert site.server.call("LOCK.INFO", "k")["held-by"] == []
 
     site.server.kill()
     ask(alice, "lock k", "error")
@@ -153,8 +170,7 @@ def count_through_a_restart(site: Site, holder: Holder, fault: Rewrite | None = 
     eventually("they all wait", lambda: server.waiters("k") == len(workers))
     server.call("LOCK.RELEASE", "k", "bob")
     eventually("they count", lambda: int(server.call("GET", "{k}:count") or 0) >= 10)
-    server.kill()
-    assert server.start()
+    crash(server)
     for worker in workers:
         worker.read("ok", limit_s=4 * PATIENCE_S)
     return int(server.call("GET", "{k}:count"))

@@ -139,7 +139,7 @@ async function main(): Promise<void> {
   const byHand: { key: string; hold: Hold }[] = [];
   const kept: Hold[] = [];
   const input = createInterface(process.stdin);
-  let staysOpen = false;
+  let staysOpen = 'linger' in given;
 
   async function work(signal: AbortSignal, token: number): Promise<void> {
     console.log(`held ${token}`);
@@ -155,8 +155,16 @@ async function main(): Promise<void> {
     }
   }
 
+  async function linger(signal: AbortSignal, token: number): Promise<void> {
+    console.log(`held ${token}`);
+    if (!signal.aborted) await once(signal, 'abort');
+    console.log('lingers');
+    await once(input, 'line');
+  }
+
   async function go(): Promise<void> {
-    console.log('result', await outcome(locks.using(keysOf(given), optionsOf(given), work)));
+    const chosen = 'linger' in given ? linger : work;
+    console.log('result', await outcome(locks.using(keysOf(given), optionsOf(given), chosen)));
     if (!staysOpen) input.close();
   }
 

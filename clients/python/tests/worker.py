@@ -26,7 +26,7 @@ TIMES = "ttl", "wait", "at_least", "at_most", "cooldown"
 arguments = dict(argument.split("=", 1) for argument in sys.argv[2:])
 lines: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
 kept: list[Any] = []
-closing = threading.Event()
+staying = threading.Event()  # The worker stays until its input ends.
 work_contexts: list[contextvars.Context] = []
 
 
@@ -123,6 +123,28 @@ async def work_async(locks: AsyncLocks) -> None:
                     await asyncio.sleep(PAUSE)
             except asyncio.CancelledError:
                 say("stopped")
+                raise
+
+
+def linger(locks: Locks) -> None:
+    staying.set()
+    with report("result"), request(locks.lock, sys.argv[2:]) as hold:
+        say("held", hold.token)
+        hold.wait_lost()
+        say("lingers")
+        lines.get()
+
+
+async def linger_async(locks: AsyncLocks) -> None:
+    staying.set()
+    with report("result"):
+        async with request(locks.lock, sys.argv[2:]) as hold:
+            say("held", hold.token)
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                say("lingers")
+                await asyncio.to_thread(lines.get)
                 raise
 
 
@@ -309,12 +331,12 @@ def read_lines(locks: Any, loop: Any) -> None:  # noqa: C901 - It has one branch
                 with report("released"):
                     settle(by_hand.pop().release())
             elif line[0] == "close":
-                closing.set()
+                staying.set()
                 settle(locks.close())
                 say("closed")
             else:
                 lines.put(line)
-    closing.clear()
+    staying.clear()
     lines.put(["exit"])
 
 
@@ -328,8 +350,8 @@ async def main_async() -> None:
     start(locks, loop)
     while next_line() != ["go"]:
         await asyncio.sleep(PAUSE)
-    await work_async(locks)
-    while closing.is_set():
+    await (linger_async if "linger" in arguments else work_async)(locks)
+    while staying.is_set():
         await asyncio.sleep(PAUSE)
 
 
@@ -338,6 +360,6 @@ if sys.argv[1] == "asyncio":
 else:
     start(blocking := Locks(connect(redis)))
     if lines.get() == ["go"]:
-        work(blocking)
-    while closing.is_set():
+        (linger if "linger" in arguments else work)(blocking)
+    while staying.is_set():
         time.sleep(PAUSE)

@@ -242,6 +242,17 @@ async fn work(hold: Hold, mut lines: UnboundedReceiver<String>) -> Result<(), Er
     Ok(())
 }
 
+/// Goes on after the loss of the lock, until the next line. That needs a guard, because `run` drops
+/// its work at a loss.
+async fn linger(lock: &Lock, mut lines: UnboundedReceiver<String>) -> Result<(), Error> {
+    let guard = lock.acquire().await?;
+    println!("held {}", guard.token());
+    guard.lost().await;
+    println!("lingers");
+    lines.recv().await;
+    guard.release().await
+}
+
 async fn caller(lock: Lock, line: String) -> Vec<String> {
     let work = async |hold: Hold| {
         while value(&line, "reads").is_some() {
@@ -371,16 +382,22 @@ async fn obey(arguments: &str) -> Result<(), Failure> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (to_work, lines) = unbounded_channel();
-    let mut run = std::pin::pin!(lock.run(async |hold| work(hold, lines).await));
+    let lingers = value(arguments, "linger").is_some();
+    let mut run = std::pin::pin!(async {
+        match lingers {
+            true => linger(&lock, lines).await,
+            false => lock.run(async |hold| work(hold, lines).await).await,
+        }
+    });
     let mut is_running = false;
-    let mut is_closed = false;
+    let mut stays_open = lingers;
     println!("ready");
     loop {
         tokio::select! {
             result = &mut run, if is_running => {
                 println!("result {}", outcome(result));
                 is_running = false;
-                if !is_closed {
+                if !stays_open {
                     return Ok(());
                 }
             }
@@ -388,7 +405,7 @@ async fn obey(arguments: &str) -> Result<(), Failure> {
                 None | Some("exit") => return Ok(()),
                 Some("go") => is_running = true,
                 Some("close") => {
-                    is_closed = true;
+                    stays_open = true;
                     let locks = locks.clone();
                     tokio::spawn(async move {
                         locks.close().await;
