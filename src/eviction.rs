@@ -7,8 +7,8 @@ use crate::state;
 use redis_lock_core::{Effect, Engine, Event, KeyRef, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether the policy is `allkeys-*`, and so evicts keys without a TTL, such as locks.
-static IS_ALLKEYS: AtomicBool = AtomicBool::new(false);
+/// Whether the server has a memory limit, and a policy that evicts keys without a TTL, such as locks.
+static CAN_EVICT_LOCKS: AtomicBool = AtomicBool::new(false);
 /// Whether the policy is `allkeys-lfu`.
 static IS_LFU: AtomicBool = AtomicBool::new(false);
 static IS_SUBSCRIBED: AtomicBool = AtomicBool::new(false);
@@ -16,8 +16,10 @@ static IS_SUBSCRIBED: AtomicBool = AtomicBool::new(false);
 /// Reads the policy, after each CONFIG SET and as the last step of loading the module.
 pub fn read_policy(ctx: Context<'_>) {
     // INFO works even if an operator has renamed CONFIG.
-    let policy = ctx.server_info(c"memory", c"maxmemory_policy").unwrap_or_default();
-    IS_ALLKEYS.store(policy.starts_with("allkeys"), Ordering::Relaxed);
+    let field = |name| ctx.server_info(c"memory", name).unwrap_or_default();
+    let policy = field(c"maxmemory_policy");
+    let has_limit = field(c"maxmemory") != "0";
+    CAN_EVICT_LOCKS.store(has_limit && policy.starts_with("allkeys"), Ordering::Relaxed);
     IS_LFU.store(policy == "allkeys-lfu", Ordering::Relaxed);
     // A subscription slows down each write of the server, so it begins only when it is needed.
     if policy != "noeviction" && !IS_SUBSCRIBED.swap(true, Ordering::Relaxed) {
@@ -26,7 +28,7 @@ pub fn read_policy(ctx: Context<'_>) {
 }
 
 pub fn policy_evicts_locks() -> bool {
-    IS_ALLKEYS.load(Ordering::Relaxed)
+    CAN_EVICT_LOCKS.load(Ordering::Relaxed)
 }
 
 /// Makes `allkeys-lfu` prefer other keys to this lock. It would evict a new and idle key first.
@@ -43,7 +45,7 @@ fn on_eviction(ctx: Context<'_>, name: Name<'_>) {
     }
 }
 
-/// A replica gets a DEL for an eviction. It assumes that its master has the same policy, and takes
+/// A replica gets a DEL for an eviction. It assumes that its master has the same settings, and takes
 /// each removal of a lock for an eviction. `removal` is the engine's output for that removal.
 pub fn on_removal(removal: &Output) {
     if !state::is_master()

@@ -17,6 +17,7 @@ static OPEN: Global<Option<Open>> = Global::new(None);
 static FAILURE: Global<Option<io::Error>> = Global::new(None);
 
 struct Open {
+    name: String,
     file: File,
     /// `None` while the file is empty.
     mapping: Option<Mapping>,
@@ -113,7 +114,7 @@ pub fn replace(name: &str, fill: impl FnOnce(Option<u64>)) -> io::Result<()> {
         open_unused(name)?;
         file.set_len(0)?;
         let identity = identity(&file);
-        OPEN.with(|open| *open = Some(Open { file, mapping: None }));
+        OPEN.with(|open| *open = Some(Open { name: name.to_owned(), file, mapping: None }));
         fill(identity);
         take_failure()?;
         directory::rename(&new, name)?;
@@ -140,7 +141,18 @@ pub fn store(engine: &mut Engine, now: BootTime) -> bool {
 #[cold]
 fn fail(error: io::Error) {
     FAILURE.with(|failure| *failure = Some(error));
-    close();
+    if let Some(Open { name, .. }) = OPEN.with(Option::take) {
+        mark_failure(&name);
+    }
+}
+
+/// Tells the next start that the file lacks changes. On most disks, this needs no free space.
+pub fn mark_failure(name: &str) {
+    // The server has logged the first error already.
+    let _ = directory::open_to_change(name).and_then(|file| {
+        lock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        file.write_all_at(&[1], LeaseFile::FAILURE_BYTE as u64)
+    });
 }
 
 fn take_failure() -> io::Result<()> {

@@ -40,9 +40,11 @@ pub fn progress() -> &'static str {
         engine.waiting_connections() + engine.kept_positions() > 0
             || engine.is_master() && engine.has_departures()
     };
+    // A replica only guesses which keys its master has evicted.
+    let has_forgotten = |engine: &Engine| engine.is_master() && engine.forgotten() > 0;
     if !is_on() {
         "off"
-    } else if count() > 0 || state::read(Engine::forgotten) > 0 || state::read(has_waiters) {
+    } else if count() > 0 || state::read(has_forgotten) || state::read(has_waiters) {
         "locks"
     } else if data_type::saves_token() && !omits_empty_data() {
         "restart"

@@ -34,9 +34,7 @@ fn fence(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if !state::is_master() {
         return Err(Error::FenceOnReplica);
     }
-    if state::is_stopped() {
-        return Err(Error::Stopped);
-    }
+    guarded::check_role()?;
     let at = dispatch::open(ctx, &[name], Access::Read)?.keys[0];
     let now = state::now().boot;
     let live = state::read(|engine| match token {

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::server::api::Access;
 use crate::server::call::{Invalid, Keys};
 use crate::server::{Context, Name};
-use crate::{counters, state};
+use crate::{counters, restart, state};
 use redis_lock_core::{Engine, Event, FileEvent, FileState, KeyRef, Token};
 
 /// Fails unless this server can tell whether a token is live.
@@ -17,7 +17,7 @@ pub fn check_role() -> Result<(), Error> {
     if state::is_stopped() {
         return Err(Error::Stopped);
     }
-    Ok(())
+    restart::check_holds_are_known()
 }
 
 /// Fails unless the token is live. Returns the key with its lock.

@@ -4,16 +4,21 @@
 mod report;
 
 use crate::complete_file;
+use crate::error::Error;
 use crate::failover::timed_quarantine;
 use crate::lease_file::{self, Content};
 use crate::server::Context;
 use crate::server::api::{Flags, Level, log};
 use crate::server::global::Global;
 use crate::state;
-use redis_lock_core::{BootTime, Engine, Event, FileEvent, FileState, LeaseFile, Millis, Settings};
+use redis_lock_core::{
+    BootTime, Engine, Event, FileEvent, FileState, LeaseFile, Millis, Refusal, Settings,
+};
 use std::io;
 
 const SECOND: Millis = Millis::new(1_000);
+/// After a failure, the server pauses for this many times as long as its try has taken.
+const PAUSE_PER_TRY: u64 = 50;
 
 struct Facts {
     /// The name of the file, or `None` until the server has loaded its data.
@@ -21,6 +26,8 @@ struct Facts {
     /// What the start has found in `redislock.complete`. `None` once the previous run no longer
     /// matters, because the server has read its lease file, or has the data of a master.
     previous_run: Option<PreviousRun>,
+    /// Whether no client has run a command on the loaded data yet.
+    is_starting: bool,
     next_review: BootTime,
 }
 
@@ -31,8 +38,12 @@ struct PreviousRun {
     had_confirmed_grants: bool,
 }
 
-static FACTS: Global<Facts> =
-    Global::new(Facts { name: None, previous_run: None, next_review: BootTime::ZERO });
+static FACTS: Global<Facts> = Global::new(Facts {
+    name: None,
+    previous_run: None,
+    is_starting: true,
+    next_review: BootTime::ZERO,
+});
 
 fn inform(event: FileEvent<'_>) {
     state::inform(Event::File(event));
@@ -53,10 +64,11 @@ pub fn on_load(ctx: Context<'_>, content: &complete_file::Content, complete_toke
 /// The server has loaded its data, or has none. Only the first call has an effect.
 #[inline]
 pub fn start(ctx: Context<'_>) {
-    if FACTS.with(|facts| facts.name.is_none()) {
+    if FACTS.with(|facts| facts.is_starting) {
         let name = file_name(ctx);
         FACTS.with(|facts| facts.name = Some(name));
         review();
+        FACTS.with(|facts| facts.is_starting = false);
     }
 }
 
@@ -81,7 +93,7 @@ pub fn cron() {
 pub fn review() {
     let name = FACTS.with(|facts| facts.name.clone());
     let Some(name) = name.filter(|_| !state::is_stopped()) else { return };
-    FACTS.with(|facts| facts.next_review = state::boot_now().after(SECOND));
+    let began = state::boot_now();
     let Settings { allow_second_holder, confirm_grants, .. } = state::read(|it| *it.settings());
     let is_master = state::is_master();
     let is_following = !is_master && Flags::of_server().has_master_link();
@@ -98,6 +110,14 @@ pub fn review() {
     } else {
         Ok(())
     };
+    // With many holds, each try to create the file stops all clients for a while.
+    let now = state::boot_now();
+    let pause = if result.is_ok() {
+        Millis::ZERO
+    } else {
+        Millis::new(began.until(now).get() * PAUSE_PER_TRY)
+    };
+    FACTS.with(|facts| facts.next_review = now.after(pause.max(SECOND)));
     report::file(&name, result);
     report::forgotten_holds();
 }
@@ -143,8 +163,12 @@ fn keep(name: &str) -> io::Result<()> {
         Err(error) => log(Level::Warning, &format!("{name} has failed: {error}")),
     }
     lease_file::close();
-    lease_file::replace(name, |identity| inform(FileEvent::Created(identity)))
-        .inspect_err(|_| inform(FileEvent::Missing))
+    let is_at_start = FACTS.with(|facts| facts.is_starting);
+    let fill = |identity| inform(FileEvent::Created { identity, is_at_start });
+    lease_file::replace(name, fill).inspect_err(|_| {
+        inform(FileEvent::Missing);
+        lease_file::mark_failure(name);
+    })
 }
 
 /// Removes the file, because the next start must not trust one that lacks changes.
@@ -161,6 +185,16 @@ fn give_up(name: &str) -> io::Result<()> {
     Ok(())
 }
 
+/// Fails while a master cannot read the file of its previous run, because its data may then have
+/// holds that have ended.
+#[inline]
+pub fn check_holds_are_known() -> Result<(), Error> {
+    match FACTS.with(|facts| facts.previous_run) {
+        Some(_) => Err(Error::Refused(Refusal::NoLeaseFile)),
+        None => Ok(()),
+    }
+}
+
 /// Records that the file is exact on every machine. The server is about to exit.
 pub fn at_exit() {
     inform(FileEvent::Exit);
@@ -169,7 +203,7 @@ pub fn at_exit() {
 /// Returns the value of `redislock_lease_file`.
 pub fn state_name() -> &'static str {
     // A server that still loads its data needs no file yet.
-    let needs_file = state::is_master() && FACTS.with(|facts| facts.name.is_some());
+    let needs_file = state::is_master() && !FACTS.with(|facts| facts.is_starting);
     match state::read(Engine::lease_file) {
         FileState::On => "on",
         FileState::Missing if needs_file => "missing",

@@ -45,6 +45,7 @@ pub fn stop(stop: Stop) {
         Stop::Exit => "a clean exit",
         Stop::Crash => "a crash of the process",
         Stop::MachineCrash => "a crash of the machine, or a crash and a move of the file",
+        Stop::Failure => "a time in which the server could not write it",
     };
     log(Level::Notice, &format!("the lease file is from before {how}"));
 }

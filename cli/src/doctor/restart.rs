@@ -9,7 +9,7 @@ const TWICE: &str = "a restart or an eviction can give a lock to two clients";
 
 pub fn lease_file(facts: &Facts) -> Option<Finding> {
     facts.text("redislock_locks")?;
-    // A server opens the file only after it has loaded its data.
+    // A server opens the file only after it has loaded its data, and says `off` until then.
     if facts.confirms()? || facts.number("loading") == Some(1) {
         return Some(IRRELEVANT);
     }

@@ -2,15 +2,22 @@
 
 use super::acquire::Acquire;
 use super::state::Engine;
+use crate::failover::quarantine::Act;
 use crate::locks::hold::{EndReason, Hold, HoldSpec, admits};
 use crate::locks::table::KeyRef;
+use crate::refusal::Refusal;
 use crate::time::Now;
 
 impl Engine {
     /// Ends the owner's forgotten holds if it has one on each key, and returns the hold that must
     /// replace them. An owner whose reply was lost in a crash must not wait for itself.
     #[cold]
-    pub(super) fn resume(&mut self, now: Now, keys: &[KeyRef], it: &Acquire) -> Option<HoldSpec> {
+    pub(super) fn resume(
+        &mut self,
+        now: Now,
+        keys: &[KeyRef],
+        it: &Acquire,
+    ) -> Result<Option<HoldSpec>, Refusal> {
         let mut spec = it.spec;
         let mode = spec.options.mode;
         let find_own = |at| {
@@ -19,17 +26,17 @@ impl Engine {
             let is_other = |hold: &&Hold| hold.token != holds[own].token;
             admits(holds.iter().filter(is_other), mode).then_some(own)
         };
-        let own: Vec<usize> = keys.iter().map(find_own).collect::<Option<_>>()?;
+        let own: Option<Vec<usize>> = keys.iter().map(find_own).collect();
         // An unconfirmed grant is taken back, which would free the lock.
-        if self.settings.confirm_grants || self.quarantine(now).is_some() {
-            return None;
-        }
+        let Some(own) = own.filter(|_| !self.settings.confirm_grants) else { return Ok(None) };
+        // In a queue, the owner would wait for its own hold even after the quarantine.
+        self.may(now, Act::Grant)?;
         for (at, index) in keys.iter().zip(own) {
             // The owner may count on its earlier lease.
             spec.ttl = spec.ttl.max(now.boot.until(self.locks.holds(at)[index].until));
             self.locks.end(at, index, EndReason::CooledDown, &mut self.out);
         }
-        Some(spec)
+        Ok(Some(spec))
     }
 
     pub(super) fn on_eviction(&mut self, at: &KeyRef<'_>) {

@@ -24,9 +24,14 @@ pub enum FileEvent<'a> {
         /// Whether the data comes from an AOF.
         has_aof: bool,
     },
-    /// The caller has an empty file with this identity. After the next [`Engine::store`], the disk
-    /// has all entries, and the file can replace the old one.
-    Created(Option<u64>),
+    /// The caller has an empty file. After the next [`Engine::store`], the disk has all entries, and
+    /// the file can replace the old one.
+    Created {
+        /// See [`LeaseFile::decode`].
+        identity: Option<u64>,
+        /// Whether the server has just loaded its data. Otherwise, it has not counted all writes.
+        is_at_start: bool,
+    },
     /// The server needs a file, but has none.
     Missing,
     /// The server needs no file, because it follows a master, or its settings say so.
@@ -43,7 +48,10 @@ impl Engine {
     pub(super) fn on_file_event(&mut self, now: Now, event: FileEvent<'_>) {
         match event {
             FileEvent::Found { file, has_aof } => self.apply_lease_file(now, file, has_aof),
-            FileEvent::Created(identity) => {
+            FileEvent::Created { identity, is_at_start } => {
+                if !is_at_start {
+                    self.locks.count_unseen_writes();
+                }
                 self.locks.begin_file(FileState::On);
                 self.writer = Writer::new(now.boot, identity);
                 self.locks.ledger.request_store();
@@ -51,7 +59,8 @@ impl Engine {
             FileEvent::Missing => self.give_up_file(FileState::Missing),
             FileEvent::Off => {
                 self.give_up_file(FileState::Off);
-                self.role.crash_until = None;
+                // A replica has the locks of its master in place of its own.
+                self.role.crash_until.take_if(|_| !self.role.is_master);
             }
             FileEvent::Review => self.request_store(Occasion::Review),
             FileEvent::Exit => self.request_store(Occasion::Exit),

@@ -1,6 +1,6 @@
 //! Compares the data that the server has loaded with the lease file, which can be newer.
 //!
-//! | a hold from the RDB file or the AOF | clean exit | process crash | machine crash |
+//! | a hold from the RDB file or the AOF | clean exit | process crash | machine crash, failed file |
 //! |---|---|---|---|
 //! | has a live entry, and the data has its writes | kept | kept | forgotten |
 //! | has another entry | forgotten | forgotten | forgotten |
@@ -18,10 +18,10 @@ use crate::locks::token::{Token, Tokens};
 use crate::time::{BootTime, Now};
 use std::collections::BTreeSet;
 
-/// The lease file, and what the server knows about its data.
-struct Judge<'a> {
+/// What the server knows about its previous run and its data.
+struct Judge {
     now: BootTime,
-    file: &'a LeaseFile,
+    stop: Stop,
     /// Whether the data has a token that the file lacks. Another server or another release has
     /// then written the data.
     is_data_newer: bool,
@@ -29,18 +29,13 @@ struct Judge<'a> {
     lost_writes: BTreeSet<(Token, u64)>,
 }
 
-impl Judge<'_> {
-    /// Returns the index of a hold's entry.
-    fn find(&self, key: HashedKey, hold: &Hold) -> Option<usize> {
-        self.file.entries.binary_search_by_key(&(key, hold.token), Entry::name).ok()
-    }
-
+impl Judge {
     /// Returns what a loaded hold must become.
-    fn correct(&self, key: HashedKey, hold: &Hold, entry: Option<&Entry>) -> Hold {
-        let is_exact = self.file.stop != Stop::MachineCrash;
+    fn correct(&self, at: &KeyRef<'_>, hold: &Hold, entry: Option<&Entry>) -> Hold {
+        let is_exact = self.stop.is_exact();
         let in_file = entry.map_or(BootTime::ZERO, |entry| entry.until);
         // A lease does not run down in the data. But only after a crash is the data surely our own.
-        let is_own_data = self.file.stop == Stop::Crash && !self.is_data_newer;
+        let is_own_data = self.stop == Stop::Crash && !self.is_data_newer;
         let until = if is_own_data { in_file } else { in_file.max(hold.locked_until()) };
         let mut corrected = hold.clone();
         match entry {
@@ -64,7 +59,7 @@ impl Judge<'_> {
                 corrected.set_options(Options { stage: Stage::Cooling, session: None, ..options });
                 corrected.until = until.max(self.now);
             }
-            _ => corrected = Entry { until, ..Entry::of(key, hold) }.cooldown(),
+            _ => corrected = Entry { until, ..Entry::of(HashedKey::of(at), hold) }.cooldown(),
         }
         corrected
     }
@@ -73,36 +68,53 @@ impl Judge<'_> {
 impl Engine {
     /// Applies the lease file. `has_aof` says whether the data comes from an AOF.
     pub(super) fn apply_lease_file(&mut self, now: Now, file: &LeaseFile, has_aof: bool) {
-        let is_data_newer = self.tokens.stored().largest > file.largest_token;
-        let mut judge = Judge { now: now.boot, file, is_data_newer, lost_writes: BTreeSet::new() };
-        // An AOF has the writes that follow a hold's last record, but does not count them.
-        if !has_aof {
-            judge.lost_writes = self.find_lost_writes(&judge);
-        }
-        let mut is_loaded = vec![false; file.entries.len()];
+        let (of_holds, without_hold) = self.match_entries(&file.entries);
+        let judge = Judge {
+            now: now.boot,
+            stop: file.stop,
+            is_data_newer: self.tokens.stored().largest > file.largest_token,
+            // An AOF has the writes that follow a hold's last record, but does not count them.
+            lost_writes: if has_aof { BTreeSet::new() } else { self.find_lost_writes(&of_holds) },
+        };
+        let mut of_holds = of_holds.into_iter();
         for id in self.find_locks(|_| true) {
             let Some(lock) = self.locks.get(id).cloned() else { continue };
             let Some(db) = self.locks.db_of(&lock) else { continue };
             let at = KeyRef { db, key: &lock.key, lock: Some(id) };
-            let key = HashedKey::of(&at);
             for (index, hold) in lock.holds.iter().enumerate() {
-                let found = judge.find(key, hold).inspect(|found| is_loaded[*found] = true);
-                let corrected = judge.correct(key, hold, found.map(|found| &file.entries[found]));
+                let corrected = judge.correct(&at, hold, of_holds.next().flatten());
                 self.locks.replace(&at, index, corrected, &mut self.out);
             }
         }
-        let lost = file.entries.iter().zip(is_loaded).filter(|(_, is_loaded)| !is_loaded);
-        self.locks.forget(lost.map(|(entry, _)| *entry).filter(|entry| now.boot < entry.until));
+        self.locks.forget(without_hold.into_iter().copied().filter(|entry| now.boot < entry.until));
         self.pass_tokens(now, file);
         self.resume_waits(now.boot, file.waits);
     }
 
+    /// Returns the entry of each hold, in the order of the lock table, and the other entries. With
+    /// a million holds, sorting them is much faster than a search for each.
+    fn match_entries<'a>(&self, entries: &'a [Entry]) -> (Vec<Option<&'a Entry>>, Vec<&'a Entry>) {
+        let name = |(db, key, hold): (u32, &[u8], &Hold)| {
+            (HashedKey::of(&KeyRef { db, key, lock: None }), hold.token)
+        };
+        let mut holds = Vec::from_iter(self.locks.all_holds().map(name).zip(0..));
+        holds.sort_unstable();
+        let mut of_holds = vec![None; holds.len()];
+        let mut without_hold = Vec::new();
+        let mut entries = entries.iter().peekable();
+        for (name, number) in holds {
+            without_hold.extend(std::iter::from_fn(|| entries.next_if(|it| it.name() < name)));
+            of_holds[number] = entries.next_if(|it| it.name() == name);
+        }
+        without_hold.extend(entries);
+        (of_holds, without_hold)
+    }
+
     /// One grant can have several keys. If a write under one of them is lost, it loses all.
-    fn find_lost_writes(&self, judge: &Judge<'_>) -> BTreeSet<(Token, u64)> {
-        let lost = self.locks.all_holds().filter_map(|(db, key, hold)| {
-            let key = HashedKey::of(&KeyRef { db, key, lock: None });
-            let entry = judge.file.entries[judge.find(key, hold)?];
-            (entry.live?.writes != hold.writes).then_some((entry.token, entry.owner))
+    fn find_lost_writes(&self, of_holds: &[Option<&Entry>]) -> BTreeSet<(Token, u64)> {
+        let lost = self.locks.all_holds().zip(of_holds).filter_map(|((_, _, hold), entry)| {
+            let &Entry { token, owner, live, .. } = (*entry)?;
+            (live?.writes != hold.writes).then_some((token, owner))
         });
         lost.collect()
     }

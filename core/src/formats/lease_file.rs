@@ -6,7 +6,7 @@
 //! | sector | content |
 //! |---|---|
 //! | 0, 1 | two copies of the [`Header`], so that one is whole while the server writes the other |
-//! | 2 | the largest token, which changes with each grant, and therefore has no CRC |
+//! | 2 | the largest token, which changes with each grant, and the mark of a failure; no CRC |
 //! | 3 and later | ten [`Entry`]s each |
 
 use crate::locks::hold::Mode;
@@ -82,6 +82,11 @@ impl EntryId {
         let sector = FIRST_ENTRY_SECTOR + index / ENTRIES_PER_SECTOR;
         sector * SECTOR_WORDS + index % ENTRIES_PER_SECTOR * ENTRY_WORDS
     }
+}
+
+/// Returns the number of entries in a file of this size.
+pub(crate) fn entries_in(bytes: usize) -> usize {
+    (bytes / SECTOR_BYTES - FIRST_ENTRY_SECTOR) * ENTRIES_PER_SECTOR
 }
 
 /// Returns the size of a file with room for this number of entries.
@@ -169,6 +174,15 @@ pub enum Stop {
     Crash,
     /// The machine may have crashed, so the file can lack the latest changes.
     MachineCrash,
+    /// The server has run on without its file. The file has all leases, but not all their ends.
+    Failure,
+}
+
+impl Stop {
+    /// Returns whether the file has each change of the holds.
+    pub(crate) fn is_exact(self) -> bool {
+        matches!(self, Self::Exit | Self::Crash)
+    }
 }
 
 /// The ends of the waits that a restart must not shorten. [`BootTime::ZERO`] means no wait.
@@ -194,6 +208,9 @@ pub struct LeaseFile {
 }
 
 impl LeaseFile {
+    /// A server that can no longer keep its file up to date sets this byte, if it still can.
+    pub const FAILURE_BYTE: usize = (LARGEST_TOKEN_WORD + 1) * 8;
+
     /// Returns `None` if the file is damaged. The `identity` must change when the file may have
     /// lost its page cache, or the boot clock has another origin. `None` matches no identity.
     pub fn decode(bytes: &[u8], identity: Option<u64>, now: BootTime) -> Option<Self> {
@@ -203,9 +220,10 @@ impl LeaseFile {
         let Header { seen, waits, .. } = header;
         let is_same_boot = identity.is_some() && identity == header.identity && seen <= now;
         let stop = match (header.has_exited, is_same_boot) {
+            (false, false) => Stop::MachineCrash,
+            _ if bytes[Self::FAILURE_BYTE] != 0 => Stop::Failure,
             (true, _) => Stop::Exit,
             (false, true) => Stop::Crash,
-            (false, false) => Stop::MachineCrash,
         };
         // A crash of the machine can undo the latest growth.
         let least = if stop == Stop::MachineCrash { GROWTH as u64 } else { header.bytes };

@@ -46,6 +46,11 @@ impl Locks {
         }
     }
 
+    /// Counts a write of each hold, so that no earlier snapshot seems to have all of its writes.
+    pub fn count_unseen_writes(&mut self) {
+        self.for_each_hold(|_, _, hold| hold.writes = hold.writes.wrapping_add(1));
+    }
+
     /// Clears the entries of a flush at once. A crash must not bring a flushed hold back.
     pub(super) fn flush_entries(&mut self, db: Option<u32>, had_locks: bool) {
         self.drop_keyless(|it| db.is_none_or(|db| db == it));
@@ -112,7 +117,7 @@ impl Locks {
     pub fn forget(&mut self, entries: impl Iterator<Item = Entry>) {
         // The AOF's last DEL is long over.
         self.forgotten.set_removed(Vec::new(), &mut self.ledger);
-        self.forgotten.add(entries.map(|entry| (entry, None)).collect(), &mut self.ledger);
+        self.forgotten.add_found(entries);
         self.extend_last_end(self.forgotten.last_end().unwrap_or_default());
     }
 

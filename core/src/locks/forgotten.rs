@@ -112,6 +112,15 @@ impl Forgotten {
         }
     }
 
+    /// Adds many different holds much faster than [`Forgotten::add`]. The server has no file yet.
+    pub(super) fn add_found(&mut self, entries: impl Iterator<Item = Entry>) {
+        let new = entries.filter(|entry| !self.keyless.contains_key(&entry.name()));
+        let new = new.map(|entry| (entry.name(), (Entry { live: None, ..entry }, None)));
+        let mut new = BTreeMap::from_iter(new);
+        self.ends.append(&mut new.iter().map(|(name, (entry, _))| (entry.until, *name)).collect());
+        self.keyless.append(&mut new);
+    }
+
     fn take(&mut self, name: Name) -> Option<Keyless> {
         let hold = self.keyless.remove(&name)?;
         self.ends.remove(&(hold.0.until, name));

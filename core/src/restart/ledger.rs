@@ -26,7 +26,7 @@ pub(crate) struct Ledger {
     size: u32,
     free: Vec<EntryId>,
     pub(super) written: Vec<(EntryId, [u64; ENTRY_WORDS])>,
-    pub(super) cleared: Vec<EntryId>,
+    cleared: Vec<EntryId>,
     /// The latest end among the written entries that exclude more than the disk may know.
     pub(super) promised: BootTime,
     pub(super) is_due: bool,
@@ -90,10 +90,16 @@ impl Ledger {
         self.is_due
     }
 
-    /// Forgets the changes, which the file has now. Only then are cleared entries reused.
+    /// Returns an entry that the caller must clear in the file. Only then is the entry reused.
+    #[inline]
+    pub(super) fn take_cleared(&mut self) -> Option<EntryId> {
+        self.cleared.pop().inspect(|id| self.free.push(*id))
+    }
+
+    /// Forgets the changes, which the file has now.
+    #[inline]
     pub(super) fn on_stored(&mut self) {
         self.written.clear();
-        self.free.append(&mut self.cleared);
         self.promised = BootTime::ZERO;
         self.is_due = false;
         if self.size as usize > KEPT {

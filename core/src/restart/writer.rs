@@ -2,7 +2,9 @@
 
 use super::gap::Gap;
 use super::ledger::Ledger;
-use crate::formats::lease_file::{HEADER_WORDS, Header, LARGEST_TOKEN_WORD, Waits, bytes_for};
+use crate::formats::lease_file::{
+    HEADER_WORDS, Header, LARGEST_TOKEN_WORD, Waits, bytes_for, entries_in,
+};
 use crate::time::{BootTime, Millis};
 use std::io;
 
@@ -34,6 +36,8 @@ pub(crate) enum Occasion {
 pub(crate) struct Writer {
     /// The header in the file.
     header: Header,
+    /// The number of entries for which the file has room.
+    room: usize,
     /// The largest token in the file.
     largest_token: u64,
     gap: Gap,
@@ -44,7 +48,13 @@ impl Writer {
     /// Returns the writer of an empty file.
     pub fn new(now: BootTime, identity: Option<u64>) -> Self {
         let header = Header { identity, ..Header::default() };
-        Self { header, largest_token: 0, gap: Gap::new(now), occasion: Some(Occasion::Creation) }
+        Self {
+            header,
+            room: 0,
+            largest_token: 0,
+            gap: Gap::new(now),
+            occasion: Some(Occasion::Creation),
+        }
     }
 
     pub fn gap(&self) -> Millis {
@@ -61,11 +71,8 @@ impl Writer {
         waits: impl Fn() -> Waits,
         disk: &mut impl Disk,
     ) -> io::Result<()> {
-        let bytes = bytes_for(ledger.size());
-        if bytes as u64 > self.header.bytes {
-            disk.grow(bytes)?;
-            self.header.bytes = bytes as u64;
-            self.write_header(now, waits(), disk)?;
+        if ledger.size() as usize >= self.room {
+            self.grow(now, ledger.size() + 1, waits(), disk)?;
         }
         // This comes first, so that no entry has a larger token.
         if std::mem::replace(&mut self.largest_token, largest_token) != largest_token {
@@ -84,6 +91,21 @@ impl Writer {
         }
         // This comes last, because a new entry can stand for an old one.
         clear(ledger, disk)
+    }
+
+    #[cold]
+    fn grow(
+        &mut self,
+        now: BootTime,
+        entries: u32,
+        waits: Waits,
+        disk: &mut impl Disk,
+    ) -> io::Result<()> {
+        let bytes = bytes_for(entries);
+        disk.grow(bytes)?;
+        self.room = entries_in(bytes);
+        self.header.bytes = bytes as u64;
+        self.write_header(now, waits, disk)
     }
 
     #[cold]
@@ -132,7 +154,7 @@ impl Writer {
 
 #[inline]
 fn clear(ledger: &mut Ledger, disk: &mut impl Disk) -> io::Result<()> {
-    for id in &ledger.cleared {
+    while let Some(id) = ledger.take_cleared() {
         disk.write(id.first_word(), &[0])?;
     }
     ledger.on_stored();

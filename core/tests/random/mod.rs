@@ -135,7 +135,7 @@ impl World {
         };
         world.new_clients();
         world.master.start(world.now);
-        world.master.create_lease_file(world.now, None);
+        world.master.create_lease_file(world.now, None, true);
         world.configure();
         world
     }

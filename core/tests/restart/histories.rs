@@ -8,8 +8,8 @@ use crate::support::request::{Mix, Request};
 use crate::support::server::{Command, Key, Seen, all_of};
 use crate::support::{client_id, for_each_seed, variable};
 use redis_lock_core::{
-    ClientId, Effect, Event, FileEvent, FileState, Hold, HoldChange, Millis, Reply, Settings, Stop,
-    Token,
+    ClientId, Effect, Event, FileEvent, FileState, Hold, HoldChange, LeaseFile, Millis, Reply,
+    Settings, Stop, Token,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -61,7 +61,6 @@ struct World {
     holders: Holders,
     waiting: BTreeMap<ClientId, Request>,
     last_client: u64,
-    /// The holds whose end the lease file has seen.
     ended: BTreeSet<Grant>,
     /// The holds that have written since the snapshot.
     unsaved: BTreeSet<Grant>,
@@ -121,7 +120,7 @@ impl World {
             163..171 => self.evict(),
             171..174 => self.change_keyspace(),
             174..184 => self.machine.server.disk.write_back(&mut self.random),
-            184..190 => self.request_that_fails(),
+            184..190 if self.file() == FileState::On => self.request_that_fails(),
             _ => {
                 let stop = [Stop::Exit, Stop::Crash, Stop::Crash, Stop::MachineCrash];
                 let stop = stop[self.random.usize(..stop.len())];
@@ -147,6 +146,7 @@ impl World {
 
     /// The disk fails in the middle of a step, or the process dies there.
     fn request_that_fails(&mut self) {
+        let mark = self.machine.server.disk.cached[LeaseFile::FAILURE_BYTE];
         let most = if self.random.bool() { 12 } else { 150 };
         self.machine.server.disk.budget = Some(self.random.u32(..most));
         let (request, reply, effects) = self.send();
@@ -154,6 +154,8 @@ impl World {
         if self.random.bool() {
             return self.hear(request, &reply, &effects);
         }
+        // A process that dies leaves no mark.
+        self.machine.server.disk.cached[LeaseFile::FAILURE_BYTE] = mark;
         self.holders.hear(self.machine.now, &request, None);
         self.restart(Stop::Crash);
     }
@@ -176,7 +178,7 @@ impl World {
                     self.machine.inform(Event::Buffered(*client));
                     self.machine.inform(Event::Written(Some(*client)));
                 }
-                (Some(key), Effect::Ended { token, .. }) if is_stored => {
+                (Some(key), Effect::Ended { token, .. }) => {
                     self.ended.insert((key, *token));
                 }
                 (Some(key), Effect::Hold { token, change: HoldChange::Granted { .. }, .. })
@@ -201,18 +203,18 @@ impl World {
         self.see(&effects);
         self.machine.inform(Event::File(FileEvent::Review));
         if self.file() == FileState::Missing {
-            self.machine.create_lease_file();
+            self.machine.create_lease_file(false);
         }
     }
 
     fn write(&mut self) {
         let Some((key, token)) = self.random.choice(self.live_holds()) else { return };
+        self.log(&("write", &key, token));
         if self.file() == FileState::On {
-            self.log(&("write", &key, token));
             let at = self.machine.server.at(key.0, &key.1);
             self.machine.inform(Event::File(FileEvent::Write(at, token)));
-            self.unsaved.insert((key, token));
         }
+        self.unsaved.insert((key, token));
     }
 
     fn save(&mut self) {

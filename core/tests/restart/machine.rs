@@ -59,7 +59,7 @@ impl Machine {
         }
         match stop {
             Stop::Exit => self.inform(Event::File(FileEvent::Exit)),
-            Stop::Crash => {}
+            Stop::Crash | Stop::Failure => {}
             Stop::MachineCrash => self.reboot(),
         }
     }
@@ -90,12 +90,12 @@ impl Machine {
         if let Some(file) = &file {
             self.inform(Event::File(FileEvent::Found { file, has_aof: self.has_aof }));
         }
-        self.create_lease_file();
+        self.create_lease_file(true);
     }
 
-    pub fn create_lease_file(&mut self) {
+    pub fn create_lease_file(&mut self, is_at_start: bool) {
         if !self.settings.allow_second_holder {
-            self.server.create_lease_file(self.now, Some(self.boots));
+            self.server.create_lease_file(self.now, Some(self.boots), is_at_start);
         }
     }
 }

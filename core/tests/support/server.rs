@@ -4,8 +4,8 @@
 use super::disk::Disk;
 use super::request::Request;
 use redis_lock_core::{
-    BootTime, Bytes, Effect, EndReason, Engine, Event, FileEvent, Hold, KeyRef, LockId, Memory,
-    Millis, Now, Output, Record, RecordBuffer, Reply, Token,
+    BootTime, Bytes, Effect, EndReason, Engine, Event, FileEvent, Hold, KeyRef, LeaseFile, LockId,
+    Memory, Millis, Now, Output, Record, RecordBuffer, Reply, Token,
 };
 use std::collections::BTreeMap;
 
@@ -94,15 +94,16 @@ impl Server {
     }
 
     /// Replaces the lease file.
-    pub fn create_lease_file(&mut self, now: Now, identity: Option<u64>) {
+    pub fn create_lease_file(&mut self, now: Now, identity: Option<u64>, is_at_start: bool) {
         self.disk = Disk::default();
-        let _ = self.step_and_store(now, Event::File(FileEvent::Created(identity)));
+        let _ = self.step_and_store(now, Event::File(FileEvent::Created { identity, is_at_start }));
     }
 
     fn step_and_store(&mut self, now: Now, event: Event<'_>) -> Output {
         let mut output = self.engine.step(now, event);
         if self.engine.has_to_store() && self.engine.store(now.boot, &mut self.disk).is_err() {
             self.engine.refuse_unstored(&event, &mut output);
+            self.disk.cached[LeaseFile::FAILURE_BYTE] = 1;
         }
         output
     }

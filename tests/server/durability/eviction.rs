@@ -106,7 +106,7 @@ fn with_the_opt_out_an_eviction_frees_the_lock() {
 fn a_promoted_replica_keeps_an_evicted_key_closed_unless_the_master_has_freed_it() {
     let policy = "maxmemory-policy allkeys-lru";
     let master = Server::with(&[policy]);
-    let replica = replica_of(&master, &[policy]);
+    let replica = replica_of(&master, &[policy, "maxmemory 1gb"]);
     let mut client = master.client();
     let [token, _] = ["k", "freed"].map(|key| client.acquired(key, "alice", 600_000));
     evict_all(&mut client);
@@ -118,6 +118,17 @@ fn a_promoted_replica_keeps_an_evicted_key_closed_unless_the_master_has_freed_it
     on_replica.say("REPLICAOF NO ONE");
     assert_forgotten(&mut on_replica, "k", token);
     on_replica.acquired("freed", "carol", 1_000);
+}
+
+#[test]
+fn a_replica_without_a_memory_limit_takes_no_del_for_an_eviction() {
+    let master = Server::start();
+    let replica = replica_of(&master, &["maxmemory-policy allkeys-lru"]);
+    let mut client = master.client();
+    client.acquired("k", "alice", 600_000);
+    client.say("DEL k");
+    catch_up(&mut client, &mut replica.client());
+    assert_eq!(replica.client().info("redislock_forgotten"), "0");
 }
 
 #[test]

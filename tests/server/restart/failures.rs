@@ -118,20 +118,67 @@ fn acquire_until_refused(client: &mut Client) -> usize {
     (0..10_000).find(is_refused).expect("the disk is full")
 }
 
-/// A limit for the size of files stands for the full disk.
+/// Starts a server with a small disk, for which a limit for the size of files stands.
+fn with_small_disk() -> Server {
+    let ignoring_the_signal = ["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"];
+    let server = Config::for_tests().under(&ignoring_the_signal).start();
+    limit_files(&server, Some(100_000));
+    server
+}
+
+fn limit_files(server: &Server, bytes: Option<u64>) {
+    let limit = Rlimit { current: bytes, maximum: None };
+    prlimit(Pid::from_raw(server.pid() as i32), Resource::Fsize, limit).expect("our own process");
+}
+
+#[test]
+fn a_file_that_has_missed_changes_keeps_no_hold_live() {
+    let mut server = with_small_disk();
+    let mut client = server.client();
+    let released = client.acquired("released", "alice", HOUR_MS);
+    let written = client.acquired("written", "bob", HOUR_MS);
+    client.say("SAVE");
+    acquire_until_refused(&mut client);
+    client.release("released", "alice");
+    client.say(&format!("LOCK.COMMIT written {written} 2 INCR n"));
+    server.crash();
+    let mut client = server.client();
+    assert!(!client.is_live("released", released));
+    assert_forgotten(&mut client, "written", written);
+    client.acquired("free", "carol", 1_000);
+}
+
+#[test]
+fn no_token_counts_while_the_server_cannot_read_its_file() {
+    let (mut server, _library) = unprivileged();
+    let mut client = server.client();
+    let released = client.acquired("k", "alice", HOUR_MS);
+    client.say("SAVE");
+    client.release("k", "alice");
+    server.kill();
+    let path = server.lease_file();
+    let set_mode = |mode| fs::set_permissions(&path, Permissions::from_mode(mode)).expect("a file");
+    set_mode(0);
+    server.start_again();
+    let mut client = server.client();
+    for request in ["FENCE k TOKEN", "GUARD k TOKEN GET n", "COMMIT k TOKEN 2 INCR n"] {
+        let request = request.replace("TOKEN", &released.to_string());
+        assert_refused(&client.error_of(&format!("LOCK.{request}")));
+    }
+    set_mode(0o600);
+    client.wait_for("redislock_lease_file", "on");
+    assert!(!client.is_live("k", released));
+}
+
 #[test]
 fn a_full_disk_stops_grants_until_it_has_space() {
-    let ignoring_the_signal = ["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"];
-    let mut server = Config::for_tests().under(&ignoring_the_signal).start();
-    let pid = Pid::from_raw(server.pid() as i32);
-    let limit = |current| prlimit(pid, Resource::Fsize, Rlimit { current, maximum: None });
-    limit(Some(100_000)).expect("our own process");
+    let mut server = with_small_disk();
     let mut client = server.client();
     let granted = acquire_until_refused(&mut client);
     assert_eq!(client.release("k0", "alice"), 1);
     await_log(&server, "File too large");
 
-    limit(None).expect("our own process");
+    limit_files(&server, None);
     client.wait_for("redislock_lease_file", "on");
     client.acquired(&format!("k{granted}"), "bob", HOUR_MS);
     server.assert_healthy();

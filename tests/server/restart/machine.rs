@@ -37,8 +37,12 @@ fn the_wait_outlasts_restarts_until_an_operator_ends_it() {
     server.stop();
     server.start_again();
     let mut client = server.client();
-    client.say("CONFIG SET redislock.quarantine yes");
-    client.say("CONFIG SET redislock.quarantine no");
+    for setting in ["quarantine", "confirm-grants"] {
+        client.say(&format!("CONFIG SET redislock.{setting} yes"));
+        client.say(&format!("CONFIG SET redislock.{setting} no"));
+    }
+    let error = client.error_of("LOCK.ACQUIRE k alice 1000 BLOCK 0");
+    assert!(error.starts_with("QUARANTINE "), "the owner must not wait for itself: {error}");
     assert!((1..=65_536).contains(&wait_ms(&mut client)));
     await_log(&server, "a clean exit");
     let mut bob = Waiter::joins(&server, &mut client, "LOCK.ACQUIRE k bob 1000 BLOCK 0");

@@ -1,7 +1,7 @@
 //! A hold does not outlive its lost writes.
 
 use super::{AOF, HOUR_MS, SNAPSHOTS, assert_forgotten};
-use crate::support::{Client, Server};
+use crate::support::{Client, Server, catch_up, replica_of};
 
 const WRITES: [&str; 3] = [
     "LOCK.GUARD k TOKEN INCR n",
@@ -76,4 +76,19 @@ fn with_an_aof_a_holder_keeps_its_writes_and_its_lock() {
         assert_eq!(server.client().text("GET n"), count.to_string());
         assert!(server.client().is_live("k", token), "{write}");
     }
+}
+
+#[test]
+fn a_promoted_replica_does_not_trust_its_earlier_snapshot() {
+    let master = Server::start();
+    let mut replica = replica_of(&master, &[]);
+    let (mut on_master, mut on_replica) = (master.client(), replica.client());
+    let token = on_master.acquired("k", "alice", HOUR_MS);
+    catch_up(&mut on_master, &mut on_replica);
+    on_replica.say("SAVE");
+    send(&mut on_master, WRITES[1], token);
+    catch_up(&mut on_master, &mut on_replica);
+    on_replica.say("REPLICAOF NO ONE");
+    replica.crash();
+    assert_forgotten(&mut replica.client(), "k", token);
 }

@@ -152,6 +152,19 @@ class FencedLockTest extends Scene {
     }
 
     @Test
+    void forceUnlockBreaksNoHoldOfAWaiterThatItHasServed() {
+        take("k");
+        server.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1");
+        eventually("the lock is evicted", () -> server.redis().exists("k") == 0);
+        server.call("CONFIG", "SET", "maxmemory", "0");
+        server.call("LOCK.ACQUIRE", "k", "first", "600000", "QUEUE", "600000");
+        server.call("LOCK.ACQUIRE", "k", "second", "600000", "QUEUE", "600000");
+        assertTrue(lock.forceUnlock());
+        eventually("a waiter has the lock", () -> server.redis().exists("k") == 1);
+        assertEquals("first", server.holder("k", "owner"));
+    }
+
+    @Test
     void thousandsOfHeldNamesAreAllRemembered() {
         for (int name = 0; name < 5000; name++) locks.lock("n" + name, LONG).lock();
         assertEquals(5000, server.redis().dbsize());
