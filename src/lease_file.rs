@@ -146,6 +146,13 @@ fn fail(error: io::Error) {
     }
 }
 
+/// Creates an empty file if there is none, so that the next start does not look like the first.
+/// That needs no free space.
+pub fn make_sure_of_name(name: &str) {
+    // The server has logged the first error already.
+    let _ = directory::open_or_create(name);
+}
+
 /// Tells the next start that the file lacks changes. On most disks, this needs no free space.
 pub fn mark_failure(name: &str) {
     // The server has logged the first error already.

@@ -19,6 +19,8 @@ use std::io;
 const SECOND: Millis = Millis::new(1_000);
 /// After a failure, the server pauses for this many times as long as its try has taken.
 const PAUSE_PER_TRY: u64 = 50;
+/// Holders cannot extend their leases during the pause.
+const MAX_PAUSE: Millis = Millis::new(5_000);
 
 struct Facts {
     /// The name of the file, or `None` until the server has loaded its data.
@@ -117,7 +119,7 @@ pub fn review() {
     } else {
         Millis::new(began.until(now).get() * PAUSE_PER_TRY)
     };
-    FACTS.with(|facts| facts.next_review = now.after(pause.max(SECOND)));
+    FACTS.with(|facts| facts.next_review = now.after(pause.clamp(SECOND, MAX_PAUSE)));
     report::file(&name, result);
     report::forgotten_holds();
 }
@@ -167,6 +169,9 @@ fn keep(name: &str) -> io::Result<()> {
     let fill = |identity| inform(FileEvent::Created { identity, is_at_start });
     lease_file::replace(name, fill).inspect_err(|_| {
         inform(FileEvent::Missing);
+        if state::read(|engine| engine.locks() + engine.forgotten() > 0) {
+            lease_file::make_sure_of_name(name);
+        }
         lease_file::mark_failure(name);
     })
 }

@@ -50,7 +50,7 @@ impl Engine {
             FileEvent::Found { file, has_aof } => self.apply_lease_file(now, file, has_aof),
             FileEvent::Created { identity, is_at_start } => {
                 if !is_at_start {
-                    self.locks.count_unseen_writes();
+                    self.locks.count_unseen_writes(now.boot);
                 }
                 self.locks.begin_file(FileState::On);
                 self.writer = Writer::new(now.boot, identity);

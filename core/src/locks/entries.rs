@@ -46,9 +46,11 @@ impl Locks {
         }
     }
 
-    /// Counts a write of each hold, so that no earlier snapshot seems to have all of its writes.
-    pub fn count_unseen_writes(&mut self) {
-        self.for_each_hold(|_, _, hold| hold.writes = hold.writes.wrapping_add(1));
+    /// Changes the count of each hold's writes, so that no earlier snapshot seems to have them all.
+    pub fn count_unseen_writes(&mut self, now: BootTime) {
+        // A master's record can have lowered the count, so a small step could meet an earlier one.
+        let step = now.as_ns() as u32 | 1;
+        self.for_each_hold(|_, _, hold| hold.writes = hold.writes.wrapping_add(step));
     }
 
     /// Clears the entries of a flush at once. A crash must not bring a flushed hold back.

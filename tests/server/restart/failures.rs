@@ -2,7 +2,7 @@
 
 use super::{HOUR_MS, OPT_OUT, assert_forgotten, await_log};
 use crate::support::resp::Wire;
-use crate::support::{Client, Config, Server, Waiter, compile, error_line, until};
+use crate::support::{Client, Config, Server, Waiter, catch_up, compile, error_line, until};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -146,6 +146,23 @@ fn a_file_that_has_missed_changes_keeps_no_hold_live() {
     assert!(!client.is_live("released", released));
     assert_forgotten(&mut client, "written", written);
     client.acquired("free", "carol", 1_000);
+}
+
+#[test]
+fn a_replica_that_is_promoted_on_a_full_disk_does_not_start_as_a_new_server() {
+    let master = Server::start();
+    let mut replica = with_small_disk();
+    let mut client = replica.client();
+    client.follow(master.port());
+    client.wait_for_link();
+    master.client().acquired("k", "alice", HOUR_MS);
+    catch_up(&mut master.client(), &mut client);
+    limit_files(&replica, Some(0));
+    client.say("REPLICAOF NO ONE");
+    assert_eq!(client.info("redislock_lease_file"), "missing");
+    replica.crash();
+    let error = replica.client().error_of("LOCK.ACQUIRE k bob 1000");
+    assert!(error.starts_with("QUARANTINE "), "{error}");
 }
 
 #[test]

@@ -92,3 +92,24 @@ fn a_promoted_replica_does_not_trust_its_earlier_snapshot() {
     replica.crash();
     assert_forgotten(&mut replica.client(), "k", token);
 }
+
+#[test]
+fn a_failback_does_not_make_an_earlier_snapshot_seem_complete() {
+    let mut first = Server::start();
+    let second = replica_of(&first, &[]);
+    let (mut on_first, mut on_second) = (first.client(), second.client());
+    let token = on_first.acquired("k", "alice", HOUR_MS);
+    send(&mut on_first, WRITES[0], token);
+    send(&mut on_first, WRITES[0], token);
+    on_first.say("SAVE");
+    catch_up(&mut on_first, &mut on_second);
+    on_second.say("REPLICAOF NO ONE");
+    on_first.follow(second.port());
+    on_first.wait_for_link();
+    on_second.say("LOCK.EXTEND k alice 3600000");
+    send(&mut on_second, WRITES[0], token);
+    catch_up(&mut on_second, &mut on_first);
+    on_first.say("REPLICAOF NO ONE");
+    first.crash();
+    assert_forgotten(&mut first.client(), "k", token);
+}
