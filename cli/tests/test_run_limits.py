@@ -47,6 +47,8 @@ def test_a_wait_ends_if_the_address_goes_silent(site: Site, proxy: Proxy) -> Non
 def test_a_wait_ends_if_the_master_of_the_sentinels_freezes(site: Site) -> None:
     site.use_sentinel(replicas=0)
     program = start_waiter(site, "-w 4s")
+    # Until the first reply, the connect timeout applies.
+    eventually("it has had a reply", lambda: site.server.call("PUBSUB", "CHANNELS", "*:grants:*"))
     site.server.freeze()
     assert expect_end(program, 4 + 4) == 69
 
