@@ -141,22 +141,23 @@ class FencedLockTest extends Scene {
         assertEquals(server.holder("k", "token"), lock.hold().token());
     }
 
-    @Test
-    void forceUnlockFreesAHoldThatTheServerHasEvicted() {
+    private void takeAndEvict() {
         take("k");
         server.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1");
         eventually("the lock is evicted", () -> server.redis().exists("k") == 0);
         server.call("CONFIG", "SET", "maxmemory", "0");
+    }
+
+    @Test
+    void forceUnlockFreesAHoldThatTheServerHasEvicted() {
+        takeAndEvict();
         assertTrue(lock.forceUnlock());
         assertTrue(lock.tryLock());
     }
 
     @Test
     void forceUnlockBreaksNoHoldOfAWaiterThatItHasServed() {
-        take("k");
-        server.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1");
-        eventually("the lock is evicted", () -> server.redis().exists("k") == 0);
-        server.call("CONFIG", "SET", "maxmemory", "0");
+        takeAndEvict();
         server.call("LOCK.ACQUIRE", "k", "first", "600000", "QUEUE", "600000");
         server.call("LOCK.ACQUIRE", "k", "second", "600000", "QUEUE", "600000");
         assertTrue(lock.forceUnlock());
