@@ -59,7 +59,7 @@ impl Open {
     }
 }
 
-/// What a start finds.
+/// The content of the file at the start.
 pub enum Content {
     Nothing,
     Damaged,
@@ -147,7 +147,7 @@ fn fail(error: io::Error) {
 }
 
 /// Creates an empty file if there is none, so that the next start does not look like the first.
-/// That needs no free space.
+/// An empty file needs no free space.
 pub fn make_sure_of_name(name: &str) {
     // The server has logged the first error already.
     let _ = directory::open_or_create(name);

@@ -25,8 +25,8 @@ const MAX_PAUSE: Millis = Millis::new(5_000);
 struct Facts {
     /// The name of the file, or `None` until the server has loaded its data.
     name: Option<String>,
-    /// What the start has found in `redislock.complete`. `None` once the previous run no longer
-    /// matters, because the server has read its lease file, or has the data of a master.
+    /// The facts from `redislock.complete`. The server drops them when it has read its lease file,
+    /// or no longer needs that file.
     previous_run: Option<PreviousRun>,
     /// Whether no client has run a command on the loaded data yet.
     is_starting: bool,

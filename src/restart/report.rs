@@ -9,7 +9,7 @@ use std::io;
 /// A cache can evict locks all the time.
 const TIME_BETWEEN_WARNINGS: Millis = Millis::new(60_000);
 
-/// What the log has said last.
+/// The states that the log has already reported.
 struct Logged {
     has_no_file: bool,
     is_waiting: bool,

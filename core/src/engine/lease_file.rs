@@ -1,14 +1,9 @@
-//! Keeps the lease file up to date, and refuses what it cannot store.
+//! Keeps the lease file up to date.
 
-use super::event::Event;
-use super::extend::Extend;
 use super::state::Engine;
 use crate::formats::lease_file::{LeaseFile, Waits};
-use crate::locks::hold::{EndReason, Prior};
 use crate::locks::table::KeyRef;
 use crate::locks::token::Token;
-use crate::output::{Effect, HoldChange, Output, Reply};
-use crate::refusal::Refusal;
 use crate::restart::ledger::FileState;
 use crate::restart::writer::{Disk, Occasion, Writer};
 use crate::time::{BootTime, Millis, Now};
@@ -68,7 +63,7 @@ impl Engine {
         }
     }
 
-    fn give_up_file(&mut self, state: FileState) {
+    pub(super) fn give_up_file(&mut self, state: FileState) {
         self.locks.begin_file(state);
         self.writer = Writer::default();
     }
@@ -97,46 +92,8 @@ impl Engine {
         self.writer.store(now, &mut self.locks.ledger, self.tokens.stored().largest, waits, disk)
     }
 
-    /// Gives up the file, and corrects the output of a step that [`Engine::store`] has failed to
-    /// store. No client may hear of a lease that a restart would forget.
-    #[cold]
-    pub fn refuse_unstored(&mut self, event: &Event<'_>, output: &mut Output) {
-        self.give_up_file(FileState::Missing);
-        if matches!(output.reply, Reply::Token(_) | Reply::Yes) {
-            match event {
-                // These may have weakened the hold, so the client must not hear that nothing has changed.
-                Event::Change(_) | Event::Extend(Extend { is_exact: true, .. }) => {
-                    output.reply = Reply::Refused(Refusal::Unstored);
-                }
-                Event::Acquire(_) | Event::Extend(_) => {
-                    output.reply = Reply::Refused(Refusal::NoLeaseFile)
-                }
-                _ => {}
-            }
-        }
-        // A grant stays if it may have replaced a hold on which its owner counts.
-        let stays =
-            matches!(event, Event::ApplyGrant(..)) || output.effects.iter().any(may_be_replaced);
-        for effect in &mut output.effects {
-            match effect {
-                Effect::Reply { reply: reply @ Reply::Token(_), .. } => {
-                    *reply = Reply::Refused(Refusal::NoLeaseFile);
-                }
-                Effect::Hold { lock, token, change: HoldChange::Granted { .. } } if !stays => {
-                    self.connections.undelivered.abandon((*lock, *token), Prior::NOTHING);
-                    output.has_new_work = true;
-                }
-                _ => {}
-            }
-        }
-    }
-
     /// Returns how long all keys would wait after a crash of the machine.
     pub fn crash_gap(&self) -> Millis {
         self.writer.gap()
     }
-}
-
-fn may_be_replaced(effect: &Effect) -> bool {
-    matches!(effect, Effect::Ended { reason: EndReason::CooledDown | EndReason::Replaced, .. })
 }

@@ -18,7 +18,7 @@ use crate::locks::token::{Token, Tokens};
 use crate::time::{BootTime, Now};
 use std::collections::BTreeSet;
 
-/// What the server knows about its previous run and its data.
+/// Decides whether each loaded hold is kept, forgotten or ended.
 struct Judge {
     now: BootTime,
     stop: Stop,

@@ -9,11 +9,10 @@
 //! | 2 | the largest token, which changes with each grant, and the mark of a failure; no CRC |
 //! | 3 and later | ten [`Entry`]s each |
 
-use crate::locks::hold::Mode;
+use crate::locks::hold::{EntryId, Mode};
 use crate::locks::token::Token;
 use crate::time::{BootTime, Millis};
 use serde::{Deserialize, Serialize};
-use std::num::NonZeroU32;
 
 const SECTOR_BYTES: usize = 512;
 const SECTOR_WORDS: usize = SECTOR_BYTES / 8;
@@ -30,7 +29,7 @@ const MAGIC: [u8; 8] = *b"rlLEASES";
 /// The format version, which CONTRIBUTING.md explains.
 const VERSION: u8 = 4;
 
-/// What the file says about the server that writes it. Times are those of its boot clock.
+/// The state of the server that writes the file. Its times use that server's boot clock.
 ///
 /// Zeros and a CRC-32 fill the sector. So a later release can add a field at the end, which is
 /// zero or empty in an older file.
@@ -71,11 +70,6 @@ fn words(sector: &[u8; SECTOR_BYTES]) -> [u64; SECTOR_WORDS] {
     std::array::from_fn(|index| u64::from_le_bytes(sector.as_chunks().0[index]))
 }
 
-/// The number of an entry in the file, from 1. An entry never moves, because a crash of the
-/// machine could keep its removal and lose its copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct EntryId(pub NonZeroU32);
-
 impl EntryId {
     pub fn first_word(self) -> usize {
         let index = self.0.get() as usize - 1;
@@ -95,7 +89,7 @@ pub(crate) fn bytes_for(entries: u32) -> usize {
     (sectors * SECTOR_BYTES).next_multiple_of(GROWTH)
 }
 
-/// A key, as far as the file knows it.
+/// A key's database and the hash of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HashedKey {
     pub db: u32,
@@ -103,7 +97,7 @@ pub(crate) struct HashedKey {
     pub hash: u64,
 }
 
-/// What the file knows of a hold.
+/// The record of one hold in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub key: HashedKey,
@@ -117,7 +111,7 @@ pub(crate) struct Entry {
     pub live: Option<Live>,
 }
 
-/// What a restart needs to keep a hold live.
+/// The fields that only the entry of a live hold has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Live {
     pub cooldown: Millis,
@@ -159,7 +153,7 @@ impl Entry {
         })
     }
 
-    /// Returns what tells the entry's hold from all others.
+    /// Returns the key and the token, which identify the hold.
     pub fn name(&self) -> (HashedKey, Token) {
         (self.key, self.token)
     }
@@ -249,7 +243,7 @@ impl LeaseFile {
         Some(Self { stop, waits, largest_token: words(tokens)[0], entries })
     }
 
-    /// Returns what stands for a damaged file: no entry, and a wait for the longest lease.
+    /// Returns the substitute for a damaged file. It has no entries, and a wait for the longest lease.
     pub fn damaged(now: BootTime, max_ttl: Millis) -> Self {
         let waits = Waits { crash_until: now.after(max_ttl), ..Waits::default() };
         Self { stop: Stop::MachineCrash, waits, largest_token: 0, entries: Vec::new() }

@@ -3,10 +3,10 @@
 //! The server knows only the hashes of such a hold's key and owner. So the hold has no key until
 //! the next request for that key *recalls* it. From then on, it is a cooldown of a special owner.
 
-use super::hold::{Hold, Options, Stage};
+use super::hold::{EntryId, Hold, Options, Stage};
 use super::table::KeyRef;
 use super::token::Token;
-use crate::formats::lease_file::{Entry, EntryId, HashedKey, Live};
+use crate::formats::lease_file::{Entry, HashedKey, Live};
 use crate::restart::ledger::Ledger;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,8 +75,8 @@ impl Hold {
 pub(crate) struct Forgotten {
     keyless: BTreeMap<Name, Keyless>,
     ends: BTreeSet<(BootTime, Name)>,
-    /// The holds of the key that the server has removed last. Only a later event says whether
-    /// that was an eviction, so their entries stay in the file until then.
+    /// The holds of the key that the server has removed last. Their entries stay in the file
+    /// until a later event shows whether the server has evicted the key.
     removed: Vec<Keyless>,
     /// The number of forgotten holds that have a key.
     pub(super) recalled: usize,

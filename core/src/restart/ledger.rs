@@ -1,6 +1,7 @@
 //! The entries of the lease file that are in use, and their changes since the last store.
 
-use crate::formats::lease_file::{ENTRY_WORDS, Entry, EntryId};
+use crate::formats::lease_file::{ENTRY_WORDS, Entry};
+use crate::locks::hold::EntryId;
 use crate::time::BootTime;
 use std::num::NonZeroU32;
 

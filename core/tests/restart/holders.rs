@@ -1,4 +1,4 @@
-//! What the owners rely on, judged only by their requests and the replies.
+//! Derives each owner's lease from its requests and their replies alone.
 
 use crate::support::request::{Action, Name, Request, Target};
 use crate::support::server::Key;

@@ -7,9 +7,9 @@ const SECTOR: usize = 512;
 
 #[derive(Clone, Default)]
 pub struct Disk {
-    /// What a new process on the same machine reads.
+    /// The page cache, which outlasts the process.
     pub cached: Vec<u8>,
-    /// What is left after a crash of the machine.
+    /// The bytes on the disk, which outlast a crash of the machine.
     pub synced: Vec<u8>,
     pub syncs: u64,
     /// The number of words, fsyncs and growths after which all fail.
