@@ -1,5 +1,6 @@
 //! Rule 8: a member of a group keeps `redislock.confirm-grants` across a start without that line.
-//! Otherwise the server would forget its notes, and could grant a lock that is still held.
+//! Otherwise the server would forget its notes, and could grant a lock that is still held. A
+//! replica without the line adopts the setting from its master, for the same reason.
 
 use crate::server::api::{Level, log};
 use crate::server::global::Global;
@@ -8,15 +9,15 @@ use redis_lock_core::{Cause, Refusal};
 /// Where the value of the setting comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// The server is a member of a group, and has not found the line yet.
-    Undecided,
-    /// redis.conf, its default, or CONFIG SET.
+    /// Nobody has set it, and it is off.
+    Default,
+    /// redis.conf or CONFIG SET.
     Operator,
-    /// The line is missing, and the setting is on because `redislock.complete` has named a group.
+    /// Nobody has set it. It is on because of `redislock.complete`, or because of the master.
     Group,
 }
 
-static ORIGIN: Global<Origin> = Global::new(Origin::Operator);
+static ORIGIN: Global<Origin> = Global::new(Origin::Default);
 
 const CURE: &str = "redislock.confirm-grants is on, because this server has been in a group. If it \
                     now runs alone, set it to no";
@@ -31,6 +32,18 @@ pub fn set_origin(new: Origin) {
 
 fn is_inherited() -> bool {
     origin() == Origin::Group
+}
+
+/// Returns whether a replica takes the setting over from its master.
+pub fn adopt() -> bool {
+    if origin() != Origin::Default {
+        return false;
+    }
+    set_origin(Origin::Group);
+    let text = "redislock.confirm-grants is not set, but is now on, because the master has it. Set \
+                it to yes or no in redis.conf";
+    log(Level::Warning, text);
+    true
 }
 
 /// Logs whether a server that was a member of a group before its start still is one.

@@ -4,7 +4,9 @@
 use crate::containers::bytes::Bytes;
 use crate::failover::confirm::Confirmations;
 use crate::failover::quarantine::Quarantine;
+use crate::failover::threat::Threat;
 use crate::locks::token::Token;
+use crate::time::Millis;
 use thiserror::Error;
 
 /// Why a request was refused.
@@ -45,6 +47,9 @@ pub enum Refusal {
          redislock.allow-second-holder yes. The server log names the cause"
     )]
     NoLeaseFile,
+    /// The server cannot keep the promise of confirmed grants.
+    #[error("MISCONF redislock.confirm-grants cannot keep its promise: {}. {}", .0.verdict, .0.cure)]
+    Threat(Threat),
     /// The lease file has failed while it got a change that may have weakened the hold.
     #[error("UNBLOCKED the change has not reached the lease file: repeat the request")]
     Unstored,
@@ -60,6 +65,13 @@ pub enum Refusal {
          a script or a module"
     )]
     CannotWait,
+    /// The same, for a lease above this length without confirmed grants.
+    #[error(
+        "ERR a lease above {} ms waits for the replicas, which is impossible in a transaction, a \
+         script or a module: send it by itself, shorten it, or set redislock.quarantine yes",
+        .0.get()
+    )]
+    LongLeaseCannotWait(Millis),
     /// The lock is not available on this server.
     #[error(transparent)]
     Unavailable(Unavailable),

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// A duration in whole milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Millis(u64);
 
 impl Millis {
@@ -20,6 +22,18 @@ impl Millis {
     /// Returns the number of milliseconds.
     pub const fn get(self) -> u64 {
         self.0
+    }
+
+    /// Returns the sum of two durations.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self(self.0.saturating_add(other.0))
+    }
+
+    /// Returns the difference of two durations, or zero if `other` is longer.
+    #[must_use]
+    pub const fn minus(self, other: Self) -> Self {
+        Self(self.0.saturating_sub(other.0))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::{deferred, state};
-use redis_lock_core::{Change, Event, Mode};
+use redis_lock_core::{Change, Event, Millis, Mode};
 
 pub const COMMAND: Command = Command {
     name: c"lock.change",
@@ -43,7 +43,8 @@ fn change<'call>(ctx: Context<'call>, args: &mut Arguments<'call>) -> Result<Rep
     let mut target = Target::default();
     target.open_to_change(ctx, &[name])?;
     reject_token_as_owner(&target.keys, owner)?;
-    let client = deferred::client_that_may_wait(ctx, false);
+    // Only the engine knows the cooldown of the hold.
+    let client = deferred::client_for_lease(ctx, Millis::MAX);
     let at = target.keys[0];
     let event = Event::Change(Change { client, at, owner, token, mode });
     dispatch::run(ctx, state::now(), &target, event, |_| {})

@@ -10,17 +10,18 @@
 //! refusal must begin like one of those.
 
 use super::arguments::{Arguments, KEY};
+use super::guarded::Confirmed;
 use super::{dispatch, guarded, plain};
 use crate::cluster::{slot_of, unused_key_in};
-use crate::error::Error;
+use crate::error::{Error, Guarded};
 use crate::permission::{permission, permission_at_any_size};
 use crate::server::api::{Access, OwnedName};
 use crate::server::batch::Batch;
 use crate::server::call::{Invalid, Keys as KeyList, Permission};
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
-use crate::{deferred, state};
-use redis_lock_core::{Confirmations, Event, Refusal};
+use crate::state;
+use redis_lock_core::{Confirmations, Engine};
 use std::rc::Rc;
 
 pub const COMMAND: Command = Command {
@@ -30,8 +31,8 @@ pub const COMMAND: Command = Command {
     keys: Keys::First(KeyUse::Reads),
     categories: c"write slow",
     tips: c"nondeterministic_output",
-    summary: c"Runs commands in one step if a token is live. Returns their replies. With \
-               confirmed grants, waits until a replica has the writes.",
+    summary: c"Runs commands in one step if a token is live. Returns their replies when the \
+               replicas have the writes.",
     since: c"0.7.0",
     complexity: c"That of the commands, plus O(H) where H is the number of holders",
     args: &[
@@ -82,42 +83,38 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     if footprint.has_write && flags.is_out_of_memory() {
         check_permission(permission(ctx, &[lock]))?;
     }
-    let now = state::now();
-    if let Some(quarantine) = state::read(|engine| engine.quarantine_of_commits(now)) {
-        return Err(Error::Refused(Refusal::Quarantine(quarantine)));
-    }
+    guarded::check_quarantine()?;
     let at = guarded::check_token(ctx, lock, token)?;
     if footprint.has_write {
         guarded::count_write(at, token);
     }
 
     let batch = Rc::new(Batch::default());
-    let Some(needed) = needed else {
-        if footprint.has_write && ctx.would_lose_reply(flags) {
-            return Err(Error::CommitBesideIndex);
+    let Footprint { ref keys, has_write, .. } = footprint;
+    if let Some(needed) = needed {
+        let confirmed =
+            Confirmed { by: Guarded::Commit, needed, commands: &commands, keys, has_write };
+        if let Some(reply) = confirmed.run(ctx, &batch)? {
+            return Ok(reply);
         }
-        batch.run(ctx, &commands, &footprint.keys);
-        return batch.reply(ctx).ok_or(Error::CommitWithheld);
-    };
-    if !state::read(|engine| engine.has_replicas(needed)) {
-        return Err(Error::TooFewReplicas);
     }
-    // The server can refuse to block the client, so that comes first. The time for the replicas
-    // begins last, because the commands can be slow.
-    let client = deferred::block_for(ctx, &batch).ok_or(Error::CommitCannotWait)?;
-    batch.run(ctx, &commands, &footprint.keys);
-    state::inform(Event::Committed(client, needed));
-    Ok(Reply::Later)
+    if has_write && ctx.would_lose_reply(flags) {
+        return Err(Error::CommitBesideIndex);
+    }
+    batch.run(ctx, &commands, keys);
+    batch.reply(ctx).ok_or(Error::CommitWithheld)
 }
 
 /// Returns how many replicas must confirm a commit with this value of REPLICAS, if any.
 fn confirmations(replicas: Option<u8>) -> Result<Option<Confirmations>, Error> {
-    let confirms_grants = state::read(|engine| engine.settings().confirm_grants);
-    match (replicas, confirms_grants) {
-        (Some(0), _) | (None, false) => Ok(None),
-        (Some(_), false) => Err(Error::ReplicasUnconfirmed),
-        (Some(1) | None, true) => Ok(Some(Confirmations::One)),
-        (Some(_), true) => Ok(Some(Confirmations::Two)),
+    match replicas {
+        None => Ok(state::read(Engine::confirms_commits).then_some(Confirmations::All)),
+        Some(0) => Ok(None),
+        _ if !state::read(|engine| engine.settings().confirm_grants) => {
+            Err(Error::ReplicasUnconfirmed)
+        }
+        Some(1) => Ok(Some(Confirmations::One)),
+        Some(_) => Ok(Some(Confirmations::Two)),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::{deferred, state};
-use redis_lock_core::{Event, Extend, Token};
+use redis_lock_core::{Event, Extend, Millis, Token};
 
 const EXACT: Arg = Arg::option(c"EXACT", c"exact", ArgKind::Flag);
 
@@ -104,7 +104,8 @@ fn extend(
     let mut target = Target::default();
     target.open_to_change(ctx, names)?;
     reject_token_as_owner(&target.keys, owner)?;
-    let client = deferred::client_that_may_wait(ctx, false);
+    // Only the engine knows the cooldown of the hold.
+    let client = deferred::client_for_lease(ctx, Millis::MAX);
     let keys = &target.keys;
     let notify = notify.map(|channel| channel.bytes);
     let event = Event::Extend(Extend { client, keys, owner, ttl, token, is_exact, raise, notify });

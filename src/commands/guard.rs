@@ -2,17 +2,22 @@
 //!
 //! No other command can run between the token check and the guarded command. The guarded command
 //! runs with the permissions of the client. Only the guarded command is propagated, not LOCK.GUARD
-//! itself.
+//! itself. A write is a commit of one command, with its plain reply.
 
 use super::arguments::{Arguments, KEY};
+use super::guarded::Confirmed;
 use super::{dispatch, guarded, plain};
-use crate::error::Error;
+use crate::error::{Error, Guarded};
 use crate::permission::permission_at_any_size;
 use crate::server::api::Access;
+use crate::server::batch::Batch;
 use crate::server::call::Permission;
 use crate::server::client_call::NoReply;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
+use crate::state;
+use redis_lock_core::{Confirmations, Engine};
+use std::rc::Rc;
 
 pub const COMMAND: Command = Command {
     name: c"lock.guard",
@@ -52,9 +57,17 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         return Err(Error::GuardedCommand(guarded::why_not_plain(ctx, command)));
     };
     check_keys(ctx, key, words, access)?;
+    if access == Access::Write {
+        guarded::check_quarantine()?;
+    }
     let at = guarded::check_token(ctx, key, token)?;
     if access == Access::Write {
         guarded::count_write(at, token);
+        if state::read(Engine::confirms_commits)
+            && let Some(reply) = write_and_wait(ctx, words)?
+        {
+            return Ok(reply);
+        }
     }
     ctx.run_for_client(command, &words[1..], access).map_err(|reason| match reason {
         NoReply::NotRun => Error::TryAgain,
@@ -62,6 +75,22 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         NoReply::CannotWait => Error::GuardedCannotWait,
         NoReply::Withheld => Error::GuardedWithheld,
     })
+}
+
+/// Returns `None` if the command has not run, and needs no replica.
+fn write_and_wait(ctx: Context<'_>, command: &[Name<'_>]) -> Result<Option<Reply>, Error> {
+    // Such a command does not run, and only gets its error.
+    if ctx.would_lose_error(command[0], &command[1..]) {
+        return Ok(None);
+    }
+    let confirmed = Confirmed {
+        by: Guarded::Guard,
+        needed: Confirmations::All,
+        commands: &[command],
+        keys: &guarded::keys_of(ctx, command).unwrap_or_default(),
+        has_write: true,
+    };
+    confirmed.run(ctx, &Rc::new(Batch::of_one()))
 }
 
 /// Rejects guarded commands that use the key of the lock. In a cluster, also rejects keys in a

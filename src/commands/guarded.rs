@@ -1,12 +1,15 @@
-//! The checks that LOCK.GUARD and LOCK.COMMIT make before they run a command.
+//! The checks that LOCK.GUARD and LOCK.COMMIT make before they run a command, and their wait for
+//! the replicas.
 
 use super::dispatch;
-use crate::error::Error;
+use crate::error::{Error, Guarded};
 use crate::server::api::Access;
+use crate::server::batch::Batch;
 use crate::server::call::{Invalid, Keys};
-use crate::server::{Context, Name};
-use crate::{counters, restart, state};
-use redis_lock_core::{Engine, Event, FileEvent, FileState, KeyRef, Token};
+use crate::server::{Context, Name, Reply};
+use crate::{counters, deferred, restart, state};
+use redis_lock_core::{Confirmations, Engine, Event, FileEvent, FileState, KeyRef, Refusal, Token};
+use std::rc::Rc;
 
 /// Fails unless this server can tell whether a token is live.
 #[inline(always)]
@@ -18,6 +21,15 @@ pub fn check_role() -> Result<(), Error> {
         return Err(Error::Stopped);
     }
     restart::check_holds_are_known()
+}
+
+/// Fails if another master may have replaced this one, or may have ended a token that is live here.
+#[inline(always)]
+pub fn check_quarantine() -> Result<(), Error> {
+    match state::read(|engine| engine.quarantine_of_commits(state::boot_now())) {
+        Some(quarantine) => Err(Error::Refused(Refusal::Quarantine(quarantine))),
+        None => Ok(()),
+    }
 }
 
 /// Fails unless the token is live. Returns the key with its lock.
@@ -43,6 +55,43 @@ pub fn check_token<'call>(
 pub fn count_write(at: KeyRef<'_>, token: Token) {
     if state::read(Engine::lease_file) == FileState::On {
         state::inform(Event::File(FileEvent::Write(at, token)));
+    }
+}
+
+/// Commands whose replies wait for the replicas.
+pub struct Confirmed<'a, 'call> {
+    pub by: Guarded,
+    pub needed: Confirmations,
+    pub commands: &'a [&'a [Name<'call>]],
+    pub keys: &'a [Name<'call>],
+    pub has_write: bool,
+}
+
+impl Confirmed<'_, '_> {
+    /// Runs the commands, and withholds their replies. Runs nothing and returns `None` if the client
+    /// cannot wait, and need not.
+    pub fn run(&self, ctx: Context<'_>, batch: &Rc<Batch>) -> Result<Option<Reply>, Error> {
+        let Self { by, needed, .. } = *self;
+        // A restart of the master would erase the writes on all servers, but not the token.
+        let confirms_grants = state::read(|engine| engine.settings().confirm_grants);
+        if self.has_write && confirms_grants && !ctx.flags().has_aof() {
+            return Err(Error::NoAof(by));
+        }
+        if needed == Confirmations::All {
+            state::read(Engine::check_none_is_late).map_err(Error::Refused)?;
+        }
+        if !state::read(|engine| engine.has_replicas(needed)) {
+            return Err(Error::TooFewReplicas(by));
+        }
+        // The server can refuse to block the client, so that comes first. The time for the replicas
+        // begins last, because the commands can be slow.
+        let Some(client) = deferred::block_for(ctx, batch) else {
+            let insists = state::read(Engine::insists_on_waiting);
+            return if insists { Err(Error::CannotWaitForReplica(by)) } else { Ok(None) };
+        };
+        batch.run(ctx, self.commands, self.keys);
+        state::inform(Event::Committed(client, needed));
+        Ok(Some(Reply::Later))
     }
 }
 

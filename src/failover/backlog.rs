@@ -25,10 +25,7 @@ pub fn on_load() {
 /// Returns whether a takeover should pause, because a missing replica may still need the backlog.
 /// The rest of the backlog is for the last batch of notes, and for the writes of clients.
 pub fn is_needed_by_replica(ctx: Context<'_>, now: BootTime) -> bool {
-    let number = |name| -> usize {
-        let text = ctx.server_info(c"replication", name).unwrap_or_default();
-        text.parse().unwrap_or_default()
-    };
+    let number = |name| -> usize { ctx.replication_field(name).parse().unwrap_or_default() };
     WAITS_UNTIL.with(|until| now < *until)
         && number(c"connected_slaves") < MAX_REPLICAS
         && number(c"repl_backlog_histlen") > number(c"repl_backlog_size") / 2

@@ -3,14 +3,14 @@
 
 mod report;
 
-use crate::complete_file;
 use crate::error::Error;
-use crate::failover::timed_quarantine;
+use crate::failover::succession;
 use crate::lease_file::{self, Content};
 use crate::server::Context;
 use crate::server::api::{Flags, Level, log};
 use crate::server::global::Global;
 use crate::state;
+use crate::{complete_file, directory};
 use redis_lock_core::{
     BootTime, Engine, Event, FileEvent, FileState, LeaseFile, Millis, Refusal, Settings,
 };
@@ -67,19 +67,21 @@ pub fn on_load(ctx: Context<'_>, content: &complete_file::Content, complete_toke
 #[inline]
 pub fn start(ctx: Context<'_>) {
     if FACTS.with(|facts| facts.is_starting) {
-        let name = file_name(ctx);
+        let stem = file_stem(ctx);
+        let name = format!("{stem}.leases");
+        succession::start(ctx, format!("{stem}.peers"), directory::status(&name).is_ok());
         FACTS.with(|facts| facts.name = Some(name));
         review();
         FACTS.with(|facts| facts.is_starting = false);
     }
 }
 
-/// Several servers can share a directory, so the name has the server's port or socket.
+/// Several servers can share a directory, so each name has the server's port or socket.
 #[cold]
-fn file_name(ctx: Context<'_>) -> String {
+fn file_stem(ctx: Context<'_>) -> String {
     let port = ctx.server_info(c"server", c"tcp_port").filter(|port| port != "0");
     let socket = || ctx.config(c"unixsocket")?.rsplit('/').next().map(str::to_owned);
-    format!("redislock-{}.leases", port.or_else(socket).unwrap_or_default())
+    format!("redislock-{}", port.or_else(socket).unwrap_or_default())
 }
 
 /// The server calls this periodically.
@@ -87,8 +89,6 @@ pub fn cron() {
     if FACTS.with(|facts| facts.next_review) <= state::boot_now() {
         review();
     }
-    // Before the first call, a restarted cluster replica seems to be a master.
-    report::wait();
 }
 
 /// Reads, creates, checks or removes the file, as the role and the settings demand.
@@ -142,7 +142,7 @@ fn read_once(name: &str) -> io::Result<()> {
             log(Level::Warning, &format!("{name} is damaged, or is from a later release"));
         }
         Content::Nothing if knows_enough(previous_run) => {}
-        Content::Nothing => timed_quarantine::begin_without_file(),
+        Content::Nothing => inform(FileEvent::NotFound),
     }
     state::request_work();
     Ok(())

@@ -1,9 +1,9 @@
-//! Tells the server log of forgotten holds, of the wait after a start, and of a missing lease file.
+//! Tells the server log of forgotten holds, and of a missing lease file.
 
 use crate::server::api::{Level, log};
 use crate::server::global::Global;
 use crate::state;
-use redis_lock_core::{BootTime, Cause, Engine, Millis, Quarantine, Stop};
+use redis_lock_core::{BootTime, Engine, Millis, Stop};
 use std::io;
 
 /// A cache can evict locks all the time.
@@ -12,17 +12,12 @@ const TIME_BETWEEN_WARNINGS: Millis = Millis::new(60_000);
 /// The states that the log has already reported.
 struct Logged {
     has_no_file: bool,
-    is_waiting: bool,
     has_forgotten: bool,
     next_warning: BootTime,
 }
 
-static LOGGED: Global<Logged> = Global::new(Logged {
-    has_no_file: false,
-    is_waiting: false,
-    has_forgotten: false,
-    next_warning: BootTime::ZERO,
-});
+static LOGGED: Global<Logged> =
+    Global::new(Logged { has_no_file: false, has_forgotten: false, next_warning: BootTime::ZERO });
 
 /// Logs when the server begins and ceases to lack its file.
 pub fn file(name: &str, result: io::Result<()>) {
@@ -48,32 +43,6 @@ pub fn stop(stop: Stop) {
         Stop::Failure => "a time in which the server could not write it",
     };
     log(Level::Notice, &format!("the lease file is from before {how}"));
-}
-
-/// Logs the beginning and the end of the wait that follows a start.
-pub fn wait() {
-    let quarantine = state::read(|engine| engine.quarantine(state::now()));
-    let was_waiting = LOGGED.with(|it| it.is_waiting);
-    let (why, left) = match quarantine {
-        Some(Quarantine { cause: Cause::Crash, left }) => ("the lease file may lack leases", left),
-        Some(Quarantine { cause: Cause::Start, left }) => {
-            ("the server has started without a lease file, and redislock.quarantine is yes", left)
-        }
-        None if was_waiting => {
-            LOGGED.with(|it| it.is_waiting = false);
-            return log(Level::Notice, "the quarantine is over");
-        }
-        _ => return,
-    };
-    if !was_waiting {
-        LOGGED.with(|it| it.is_waiting = true);
-        let text = format!(
-            "quarantine: {why}, so nothing is granted for {} ms. If no client holds a lock, set \
-             redislock.allow-second-holder to yes, and then to no",
-            left.get()
-        );
-        log(Level::Warning, &text);
-    }
 }
 
 pub fn forgotten_holds() {

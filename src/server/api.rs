@@ -276,7 +276,7 @@ impl<'call> Context<'call> {
     }
 
     /// Publishes a message to a channel, or to a shard channel if `to_shard` is set.
-    pub fn publish(self, channel: &[u8], message: &[u8], to_shard: bool) {
+    pub fn publish(self, channel: &[u8], message: &[u8], to_shard: bool) -> usize {
         let channel = OwnedName::new(channel);
         let message = OwnedName::new(message);
         let publish = if to_shard {
@@ -285,7 +285,9 @@ impl<'call> Context<'call> {
             server!(RedisModule_PublishMessage)
         };
         // SAFETY: `Context` and `OwnedName` guarantee valid pointers.
-        unsafe { publish(self.as_ptr(), channel.name().as_ptr(), message.name().as_ptr()) };
+        let receivers =
+            unsafe { publish(self.as_ptr(), channel.name().as_ptr(), message.name().as_ptr()) };
+        receivers.try_into().unwrap_or_default()
     }
 }
 

@@ -6,6 +6,7 @@
 use super::api::{Context, Name};
 use super::blocked::BlockedClient;
 use super::call::CallReply;
+use super::client_call;
 use super::reply::{Reply, is_error};
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
@@ -30,16 +31,27 @@ pub struct Batch {
     /// The encoded reply of each command. A reply that is held back is null until it arrives.
     replies: RefCell<Vec<Vec<u8>>>,
     client: Cell<Option<BlockedClient>>,
+    is_of_one: bool,
 }
 
 impl Batch {
+    /// Returns the batch of a guarded write. The server checks its limits, and its reply stays plain.
+    pub fn of_one() -> Self {
+        Self { replies: RefCell::default(), client: Cell::default(), is_of_one: true }
+    }
+
     /// Runs the commands until one fails. `keys` are the keys of all commands.
     pub fn run(self: &Rc<Self>, ctx: Context<'_>, commands: &[&[Name<'_>]], keys: &[Name<'_>]) {
         let is_blockable = ctx.is_blockable(ctx.flags());
         if is_blockable {
             delete_expired(ctx, keys);
         }
-        let format = if is_blockable { BLOCKABLE } else { PLAIN };
+        let format = match (self.is_of_one, is_blockable) {
+            (false, false) => PLAIN,
+            (false, true) => BLOCKABLE,
+            (true, false) => client_call::PLAIN,
+            (true, true) => client_call::BLOCKABLE,
+        };
         let mut replies = Vec::with_capacity(commands.len());
         for command in commands {
             let (name, args) = (command[0], &command[1..]);
@@ -94,14 +106,19 @@ impl Batch {
     /// A failure is the reply of the whole batch, because most client libraries report success for
     /// an array that contains an error.
     fn take_reply(&self) -> Reply {
-        let replies = self.replies.take();
+        let mut replies = self.replies.take();
         let Some(index) = replies.iter().position(|reply| is_error(reply)) else {
+            if self.is_of_one {
+                return replies.pop().map_or(Reply::Null, Reply::Encoded);
+            }
             return Reply::List(replies.into_iter().map(Reply::Encoded).collect());
         };
         let number = index + 1;
         let error = String::from_utf8_lossy(&replies[index][1..]);
         let error = error.trim_end_matches(['\r', '\n']);
-        Reply::Error(if number == replies.len() {
+        Reply::Error(if self.is_of_one {
+            error.into()
+        } else if number == replies.len() {
             format!("HALTED at command {number}, so only the commands before it have run: {error}")
         } else {
             format!(

@@ -61,6 +61,8 @@ impl Engine {
         // cooling hold from a note, and the owner relies on the new mode until that lease ends.
         let own = holds.iter().filter(|it| it.owner == hold.owner);
         hold.until = own.map(|it| it.until).fold(hold.until, Ord::max);
+        let client = self.confirming(client, now.boot.until(hold.locked_until()))?;
+        self.check_replicas(client)?;
         // The owner knows of the hold, so a lost reply to ACQUIRE no longer ends the hold.
         let known = (lock, hold.token);
         let change = if is_repeat {

@@ -3,23 +3,23 @@
 use super::acquire::Acquire;
 use super::state::Engine;
 use crate::failover::quarantine::Act;
-use crate::locks::hold::{EndReason, Hold, HoldSpec, admits};
+use crate::locks::hold::{EndReason, Hold, admits};
 use crate::locks::table::KeyRef;
 use crate::refusal::Refusal;
-use crate::time::Now;
+use crate::succession::watch::Watch;
+use crate::time::{BootTime, Now};
 
 impl Engine {
-    /// Ends the owner's forgotten holds if it has one on each key, and returns the hold that must
-    /// replace them. An owner whose reply was lost in a crash must not wait for itself.
+    /// Ends the owner's forgotten holds if it has one on each key, and returns the time at which the
+    /// last one would have ended. An owner whose reply was lost in a crash must not wait for itself.
     #[cold]
     pub(super) fn resume(
         &mut self,
         now: Now,
         keys: &[KeyRef],
         it: &Acquire,
-    ) -> Result<Option<HoldSpec>, Refusal> {
-        let mut spec = it.spec;
-        let mode = spec.options.mode;
+    ) -> Result<Option<BootTime>, Refusal> {
+        let mode = it.spec.options.mode;
         let find_own = |at| {
             let holds = self.locks.holds(at);
             let own = holds.iter().position(|hold| hold.was_of(it.owner) && hold.mode() == mode)?;
@@ -27,16 +27,17 @@ impl Engine {
             admits(holds.iter().filter(is_other), mode).then_some(own)
         };
         let own: Option<Vec<usize>> = keys.iter().map(find_own).collect();
-        // An unconfirmed grant is taken back, which would free the lock.
+        // The notes of other servers may still have the hold under its old token.
         let Some(own) = own.filter(|_| !self.settings.confirm_grants) else { return Ok(None) };
         // In a queue, the owner would wait for its own hold even after the quarantine.
         self.may(now, Act::Grant)?;
+        self.check_replicas(it.client)?;
+        let mut until = now.boot;
         for (at, index) in keys.iter().zip(own) {
-            // The owner may count on its earlier lease.
-            spec.ttl = spec.ttl.max(now.boot.until(self.locks.holds(at)[index].until));
+            until = until.max(self.locks.holds(at)[index].until);
             self.locks.end(at, index, EndReason::CooledDown, &mut self.out);
         }
-        Ok(Some(spec))
+        Ok(Some(until))
     }
 
     pub(super) fn on_eviction(&mut self, at: &KeyRef<'_>) {
@@ -50,6 +51,12 @@ impl Engine {
         self.role.crash_until = None;
         self.set_timed_quarantine(None);
         self.locks.free_forgotten(now.boot);
+        let succession = &mut self.role.succession;
+        succession.watch = Watch::anew();
+        succession.counted.forget(|_| true);
+        succession.has_left = false;
+        succession.master_crash_until = None;
+        succession.sent.repeat_greeting();
     }
 
     /// Returns the number of holds that a restart or an eviction has taken, and whose keys are

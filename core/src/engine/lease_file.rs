@@ -19,6 +19,8 @@ pub enum FileEvent<'a> {
         /// Whether the data comes from an AOF.
         has_aof: bool,
     },
+    /// The server has found no file, and nothing else that tells it of its previous run.
+    NotFound,
     /// The caller has an empty file. After the next [`Engine::store`], the disk has all entries, and
     /// the file can replace the old one.
     Created {
@@ -43,6 +45,10 @@ impl Engine {
     pub(super) fn on_file_event(&mut self, now: Now, event: FileEvent<'_>) {
         match event {
             FileEvent::Found { file, has_aof } => self.apply_lease_file(now, file, has_aof),
+            FileEvent::NotFound if self.settings.has_timed_quarantine() => {
+                self.role.succession.pause.last_until(now.boot.after(self.settings.max_ttl));
+            }
+            FileEvent::NotFound => {}
             FileEvent::Created { identity, is_at_start } => {
                 if !is_at_start {
                     self.locks.count_unseen_writes(now.boot);
@@ -83,11 +89,11 @@ impl Engine {
     #[inline]
     pub fn store(&mut self, now: BootTime, disk: &mut impl Disk) -> io::Result<()> {
         let role = &self.role;
-        let running = |end: Option<BootTime>| end.filter(|end| now < *end).unwrap_or_default();
+        let running = |end: BootTime| if now < end { end } else { BootTime::ZERO };
         let waits = || Waits {
-            crash_until: running(role.crash_until),
-            quarantine_until: running(role.timed_quarantine_until),
-            old_master_until: running(role.old_master_until),
+            crash_until: running(role.crash_until.unwrap_or_default()),
+            quarantine_until: running(role.succession.pause.until()),
+            old_master_until: running(role.succession.pause.old_master_until()),
         };
         self.writer.store(now, &mut self.locks.ledger, self.tokens.stored().largest, waits, disk)
     }

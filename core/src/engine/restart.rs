@@ -133,16 +133,9 @@ impl Engine {
     }
 
     fn resume_waits(&mut self, now: BootTime, waits: Waits) {
-        let running = |end: BootTime| Some(end).filter(|end| now < *end);
-        self.role.crash_until = running(waits.crash_until);
-        if self.settings.has_timed_quarantine() && now < waits.quarantine_until {
-            // An operator may have lowered `redislock.max-ttl-ms` to shorten the wait.
-            let latest = waits.old_master_until.max(now).after(self.settings.max_ttl);
-            let until = waits.quarantine_until.min(latest);
-            // A promotion may have begun a longer wait already.
-            self.role.timed_quarantine_until = self.role.timed_quarantine_until.max(Some(until));
-            self.role.old_master_until =
-                self.role.old_master_until.max(running(waits.old_master_until));
+        self.role.crash_until = self.role.crash_until.max(Some(waits.crash_until));
+        if self.settings.has_pause() {
+            self.role.succession.pause.resume(now, waits, &self.settings);
         }
     }
 }

@@ -14,6 +14,8 @@ impl Engine {
     #[cold]
     pub fn refuse_unstored(&mut self, event: &Event<'_>, output: &mut Output) {
         self.give_up_file(FileState::Missing);
+        self.connections.refuse_leases();
+        output.has_new_work = true;
         if matches!(output.reply, Reply::Token(_) | Reply::Yes) {
             match event {
                 // These may have weakened the hold, so the client must not hear that nothing has changed.
@@ -36,7 +38,6 @@ impl Engine {
                 }
                 Effect::Hold { lock, token, change: HoldChange::Granted { .. } } if !stays => {
                     self.connections.undelivered.abandon((*lock, *token), Prior::NOTHING);
-                    output.has_new_work = true;
                 }
                 _ => {}
             }

@@ -136,7 +136,7 @@ impl Entry {
         ]
     }
 
-    fn decode(words: [u64; ENTRY_WORDS]) -> Option<Self> {
+    pub fn decode(words: [u64; ENTRY_WORDS]) -> Option<Self> {
         let [until, lease_end, db_and_writes, hash, grant, owner] = words;
         let until = (until > 0).then_some(BootTime::from_ns(until))?;
         let cooldown = BootTime::from_ns(lease_end).until(until).min(Millis::MAX);
@@ -184,7 +184,7 @@ impl Stop {
 pub(crate) struct Waits {
     /// Leases without an entry have ended by this time.
     pub crash_until: BootTime,
-    /// The end of the timed quarantine.
+    /// The end of the pause after a promotion, or after a start without the file.
     pub quarantine_until: BootTime,
     /// The old master may grant locks until this time.
     pub old_master_until: BootTime,

@@ -63,7 +63,7 @@ impl Locks {
         }
     }
 
-    fn drop_keyless(&mut self, is_dropped: impl Fn(u32) -> bool) {
+    pub fn drop_keyless(&mut self, is_dropped: impl Fn(u32) -> bool) {
         self.forgotten.set_removed(Vec::new(), &mut self.ledger);
         for (_, id) in self.forgotten.take_dbs(is_dropped) {
             self.ledger.clear(id);
@@ -141,12 +141,22 @@ impl Locks {
         }
     }
 
-    /// Drops the forgotten holds of a key, which a master sends to this replica.
+    /// Adds forgotten holds of this replica's master.
+    pub fn copy_forgotten(&mut self, entries: impl Iterator<Item = Entry>) {
+        let holds = entries.map(|entry| (entry, self.ledger.write(None, || entry))).collect();
+        self.forgotten.add(holds, &mut self.ledger);
+        self.extend_last_end(self.forgotten.last_end().unwrap_or_default());
+    }
+
+    /// Drops one forgotten hold of a key, or all, because this replica's master has recalled them.
     #[cold]
-    pub fn drop_forgotten(&mut self, at: &KeyRef<'_>) {
-        for (_, id) in self.forgotten.take_key(HashedKey::of(at)) {
-            self.ledger.clear(id);
-        }
+    pub fn drop_forgotten(&mut self, at: &KeyRef<'_>, token: Option<Token>) {
+        let key = HashedKey::of(at);
+        let holds = match token {
+            Some(token) => Vec::from_iter(self.forgotten.take((key, token))),
+            None => self.forgotten.take_key(key),
+        };
+        holds.into_iter().for_each(|(_, id)| self.ledger.clear(id));
     }
 
     /// Lets all forgotten holds end now.

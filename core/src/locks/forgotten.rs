@@ -96,6 +96,10 @@ impl Forgotten {
         self.ends.last().map(|(end, _)| *end)
     }
 
+    pub fn keyless(&self) -> impl Iterator<Item = &Entry> {
+        self.keyless.values().map(|(entry, _)| entry)
+    }
+
     /// Returns the holds that a request for this key would recall.
     pub fn of_key(&self, key: HashedKey) -> impl Iterator<Item = &Entry> {
         let later = self.keyless.range((key, Token::FIRST)..).map(|(_, (entry, _))| entry);
@@ -121,7 +125,7 @@ impl Forgotten {
         self.keyless.append(&mut new);
     }
 
-    fn take(&mut self, name: Name) -> Option<Keyless> {
+    pub(super) fn take(&mut self, name: Name) -> Option<Keyless> {
         let hold = self.keyless.remove(&name)?;
         self.ends.remove(&(hold.0.until, name));
         Some(hold)

@@ -1,0 +1,11 @@
+//! The settings with which a server cannot keep the promise of confirmed grants. Such a server grants
+//! nothing as a master, and confirms nothing as a replica.
+
+/// Why a server cannot keep the promise of confirmed grants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threat {
+    /// The value of `redislock_one_holder`.
+    pub verdict: &'static str,
+    /// What an operator must do.
+    pub cure: &'static str,
+}

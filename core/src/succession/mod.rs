@@ -1,0 +1,33 @@
+//! The rules with which a failover gives no second holder, and loses no commit, by default.
+//!
+//! `docs/PROTOCOL.md` explains them.
+//!
+//! | rule | file |
+//! |---|---|
+//! | A promoted replica waits out the leases that it may lack. | `pause` |
+//! | The old master tells its successor how long they last. | `reign` |
+//! | A master that may have been replaced stops. | `watch`, with `look` and `ear` |
+//! | Commits and long leases wait for the replicas. | `counted` |
+
+pub(crate) mod counted;
+pub(crate) mod ear;
+pub(crate) mod look;
+pub(crate) mod pause;
+pub(crate) mod reign;
+pub(crate) mod watch;
+
+use crate::time::BootTime;
+
+#[derive(Debug, Default)]
+pub(crate) struct Succession {
+    pub pause: pause::Pause,
+    pub watch: watch::Watch,
+    pub counted: counted::Counted,
+    pub sent: reign::Sent,
+    /// The latest time of this server as a master, until it has heard from another master.
+    pub reign: Option<reign::Reign>,
+    /// Whether this replica has said goodbye, and has had no link since.
+    pub has_left: bool,
+    /// On a replica, the end of its master's wait after a crash.
+    pub master_crash_until: Option<BootTime>,
+}
