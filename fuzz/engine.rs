@@ -19,11 +19,11 @@ mod support {
 }
 
 use redis_lock_core::{
-    Answer, ClientId, Confirmations, Event, Memory, Message, Note, Now, ProtocolEvent, Record,
-    Settings,
+    Answer, ClientId, Confirmations, Event, Memory, Message, Note, Now, Promotion, ProtocolEvent,
+    Record, Settings,
 };
 use support::request::{Mix, Request};
-use support::server::{Command, Server, all_of};
+use support::server::{Command, Server, all_of, progress};
 
 const KEYS: [&str; 2] = ["a", "b"];
 
@@ -143,7 +143,7 @@ impl World {
                 self.send(Event::Protocol(ProtocolEvent::NewLink));
             }
             (CHANGE_ROLE, Role::Replica) => {
-                self.send(Event::Promoted { old_master_until: None });
+                self.send(Event::Promoted(Promotion::default()));
                 self.role = Role::Master;
             }
             (CHANGE_ROLE, Role::Master) => {
@@ -178,7 +178,7 @@ impl World {
     fn work(&mut self) {
         let now = self.now();
         let replicas = self.lags.map(|lag| self.steps.saturating_sub(lag));
-        self.send(Event::Report { offset: self.steps, replicas: &replicas });
+        self.send(Event::Report { offset: self.steps, replicas: &progress(&replicas) });
         let server = &mut self.server;
         for message in single::advance(server, now, u128::from(self.steps) << 64) {
             if let Message::Ask(question) = message {

@@ -3,10 +3,11 @@
 use crate::support::request::{Action, Request};
 use crate::support::server::{Seen, Server};
 use crate::support::{at, client_id};
-use redis_lock_core::{Effect, Event, HoldSpec, Millis, Mode, Now, Options, Settings, Wait};
+use redis_lock_core::{
+    Effect, Event, HoldSpec, Millis, Mode, Now, Options, Promotion, Settings, Wait,
+};
 
 const NOW: Now = at(0);
-const PROMOTED: Event<'_> = Event::Promoted { old_master_until: None };
 const TTL: Millis = Millis::new(60_000);
 
 #[test]
@@ -15,9 +16,9 @@ fn a_master_that_is_soon_promoted_again_uses_another_generation_than_its_success
     let mut new = Server::default();
     old.start(NOW);
     old.step(NOW, Event::Demoted);
-    new.step(NOW, PROMOTED);
+    new.step(NOW, Event::Promoted(Promotion::default()));
     // The old master is promoted again before it receives any data from the new master.
-    old.step(NOW, PROMOTED);
+    old.step(NOW, Event::Promoted(Promotion::default()));
     assert_ne!(old.engine.tokens().generation(), new.engine.tokens().generation());
 }
 
@@ -25,13 +26,13 @@ fn a_master_that_is_soon_promoted_again_uses_another_generation_than_its_success
 fn a_master_that_returns_reports_the_waiters_that_left_before_its_demotion() {
     let mut server = Server::default();
     server.step(NOW, Event::Configure(Settings { replicate_queue: true, ..Settings::default() }));
-    server.step(NOW, PROMOTED);
+    server.step(NOW, Event::Promoted(Promotion::default()));
     let spec = HoldSpec { ttl: TTL, options: Options::USUAL };
     let client = client_id(1);
     for (owner, wait) in [("ann", Wait::No), ("bob", Wait::Block(client, None))] {
         server.send(NOW, &Request::new(&["k"], owner, Action::acquire(spec, wait)).on(client));
     }
-    for event in [Event::Closed(client), Event::Demoted, PROMOTED] {
+    for event in [Event::Closed(client), Event::Demoted, Event::Promoted(Promotion::default())] {
         server.step(NOW, event);
     }
     let (_, effects) = server.step(NOW, Event::Expire(1));

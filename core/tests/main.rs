@@ -6,6 +6,7 @@
 //! | `random`   | random requests and failures, compared with a naive model |
 //! | `restart`  | one server that crashes, evicts and loses unsynced pages |
 //! | `model`    | all short sequences of failures of a master and its replica |
+//! | `succession` | failovers with default settings, under Sentinel and in a cluster |
 //! | `failover` | three servers with confirmed grants |
 //! | `stats`    | LOCK.STATS, compared with the records of clients |
 //! | `limits`   | the work of one step, with thousands of locks and waiters |
@@ -26,4 +27,5 @@ mod random;
 mod restart;
 mod scripts;
 mod stats;
+mod succession;
 mod support;

@@ -1,9 +1,9 @@
 //! One engine with confirmed grants, for the tests of formats and of size.
 
-use crate::support::server::Server;
+use crate::support::server::{Server, progress};
 use redis_lock_core::{
-    AllClear, BootTime, Effect, Event, Found, Group, Memory, Message, Note, Now, ProtocolEvent,
-    Record, Settings, Status, WallTime,
+    AllClear, BootTime, Effect, Event, Found, Group, Memory, Message, Note, Now, Promotion,
+    ProtocolEvent, Record, Settings, Status, WallTime,
 };
 
 pub const NOW: Now = at(0);
@@ -50,8 +50,8 @@ pub fn load(server: &mut Server, notes: &[Note]) {
 
 /// Makes a replica a master that has one replica.
 pub fn promote(server: &mut Server) {
-    server.step(NOW, Event::Promoted { old_master_until: None });
-    server.step(NOW, Event::Report { offset: 0, replicas: &[0] });
+    server.step(NOW, Event::Promoted(Promotion::default()));
+    server.step(NOW, Event::Report { offset: 0, replicas: &progress(&[0]) });
 }
 
 /// Lets a master take its next step, and returns its messages.

@@ -1,11 +1,13 @@
-//! With a timed quarantine, no failure makes two owners count on holds that exclude each other.
+//! With `redislock.quarantine` and `min-replicas-to-write`, no failure makes two owners count on holds
+//! that exclude each other. This needs no witnesses.
 
 use super::KEY;
 use crate::support::request::{Action, Request};
 use crate::support::server::Server;
 use crate::support::{at, client_id};
 use redis_lock_core::{
-    Event, HoldSpec, Millis, Mode, Options, Refusal, Reply, Settings, Token, Wait,
+    Event, FileEvent, HoldSpec, Look, Millis, Mode, Options, Promotion, Refusal, Reply, Settings,
+    SuccessionEvent, Token, Wait, Witnesses,
 };
 use stateright::{Checker, Model, Property};
 use std::cmp::Ordering;
@@ -17,6 +19,10 @@ const MODES: [Mode; 2] = [Mode::EXCLUSIVE, Mode::SHARED];
 const MAX_LAG_MS: u64 = 1_000;
 /// The longest pause that a server does not notice.
 const MAX_PAUSE_MS: u64 = 2_000;
+/// The longest time for which an old master can still grant locks after a failover.
+const CUT_OFF_MS: u64 = MAX_LAG_MS + MAX_PAUSE_MS;
+/// The length of all leases. It is short, so that the search can visit every state.
+const TTL_MS: u64 = 5_000;
 const SESSION: u64 = 1;
 
 /// The actions that a search adds to a failover. One search with all turns would take too long.
@@ -27,18 +33,6 @@ enum Story {
     /// Ann switches her hold between exclusive and shared, and follows the rules in
     /// docs/COMMANDS.md. Ben requests the lock from both servers. The network can lose any reply.
     Changes,
-}
-
-impl Story {
-    /// Returns the length of all leases. It is short, so that the search can visit every state.
-    fn ttl_ms(self) -> u64 {
-        if self == Self::Failures { 5_000 } else { 3_000 }
-    }
-
-    /// Returns the longest time for which an old master can still grant locks after a failover.
-    fn cut_off_ms(self) -> u64 {
-        if self == Self::Failures { MAX_LAG_MS + MAX_PAUSE_MS } else { MAX_LAG_MS }
-    }
 }
 
 /// One of the rules that prevent a lock from having two holders.
@@ -205,7 +199,8 @@ struct Scene {
 /// Returns a master and its replica, without data.
 fn start_servers(ms: u64) -> [Server; 2] {
     let mut servers = [Server::default(), Server::default()];
-    let settings = Settings { timed_quarantine: true, ..Settings::default() };
+    let max_ttl = Millis::new(TTL_MS);
+    let settings = Settings { timed_quarantine: true, max_ttl, ..Settings::default() };
     for server in &mut servers {
         server.step(at(ms), Event::Configure(settings));
     }
@@ -249,7 +244,9 @@ impl Scene {
                 self.view.still_for_ms = 0;
                 self.view.beliefs[Owner::Sam as usize] = NO_LEASE;
                 self.servers = start_servers(self.ms);
-                self.quarantine(Side::Old, self.model.story.ttl_ms());
+                if self.model.has(Rule::Quarantine) {
+                    self.servers[0].step(at(self.ms), Event::File(FileEvent::NotFound));
+                }
             }
             Turn::Sleep => {
                 self.view.is_unaware = self.view.may_write(Side::Old);
@@ -272,7 +269,7 @@ impl Scene {
     }
 
     fn acquire(&mut self, side: Side, owner: Owner, mode: Mode) {
-        let ttl = Millis::new(self.model.story.ttl_ms());
+        let ttl = Millis::new(TTL_MS);
         let session = (owner == Owner::Sam).then(|| client_id(SESSION));
         let spec = HoldSpec { ttl, options: Options { mode, session, ..Options::USUAL } };
         if let Reply::Token(token) = self.send(side, owner, Action::acquire(spec, Wait::No)) {
@@ -284,7 +281,7 @@ impl Scene {
     }
 
     fn extend(&mut self, side: Side, owner: Owner) {
-        let ttl = Millis::new(self.model.story.ttl_ms());
+        let ttl = Millis::new(TTL_MS);
         let token = self.token.filter(|_| self.model.has(Rule::ExtendWithToken));
         if self.send(side, owner, Action::extend(ttl, token)) == Reply::Yes {
             self.view.beliefs[owner as usize].left_ms = ttl.get();
@@ -313,29 +310,33 @@ impl Scene {
     }
 
     fn promote(&mut self) {
-        let story = self.model.story;
         self.view.cut_for_ms.get_or_insert(0);
         self.view.promoted_for_ms = Some(0);
-        let cut_off = at(self.ms + story.cut_off_ms()).boot;
-        let old_master_until = self.model.has(Rule::OldMaster).then_some(cut_off);
-        self.servers[1].step(at(self.ms), Event::Promoted { old_master_until });
-        self.quarantine(Side::New, story.cut_off_ms() + story.ttl_ms());
-    }
-
-    fn quarantine(&mut self, side: Side, length_ms: u64) {
-        if self.model.has(Rule::Quarantine) {
-            let until = Some(at(self.ms + length_ms).boot);
-            self.servers[side as usize].step(at(self.ms), Event::TimedQuarantine(until));
+        // The short patience of a cluster keeps the search small. The server then finds no witnesses.
+        let node_timeout = Millis::new(6_000);
+        let promotion = Promotion {
+            node_timeout: Some(node_timeout),
+            has_master_failed: true,
+            max_lag: Some(Millis::new(MAX_LAG_MS)),
+            ..Promotion::default()
+        };
+        let witnesses = Witnesses::Cluster { node_timeout, silences: &[], has_replica: false };
+        let look = SuccessionEvent::Look(Look { replicas: &[], witnesses });
+        let [now, end] = [0, CUT_OFF_MS + TTL_MS].map(|ms| at(self.ms + ms));
+        let server = &mut self.servers[1];
+        server.step(now, Event::Promoted(promotion));
+        server.step(now, Event::Succession(look));
+        if !self.model.has(Rule::OldMaster) {
+            server.step(now, Event::TimedQuarantine(Some(end.boot)));
         }
     }
 
     fn pass_a_second(&mut self) {
         self.ms += 1_000;
-        let story = self.model.story;
         let view = &mut self.view;
         view.is_unaware &= view.is_asleep;
         view.cut_for_ms = view.cut_for_ms.map(|ms| (ms + 1_000).min(MAX_LAG_MS));
-        let quarantine_ms = story.cut_off_ms() + story.ttl_ms();
+        let quarantine_ms = CUT_OFF_MS + TTL_MS;
         view.promoted_for_ms = view.promoted_for_ms.map(|ms| (ms + 1_000).min(quarantine_ms));
         for belief in &mut view.beliefs {
             belief.left_ms = belief.left_ms.saturating_sub(1_000);
@@ -461,17 +462,21 @@ fn a_writer_is_alone_across_changes_and_a_failover() {
 
 #[test]
 fn each_rule_of_quarantine_is_needed() {
-    use Owner::{Ann, Ben, Sam};
+    use Owner::{Ann, Ben};
     use Side::{New, Old};
-    use Turn::{Disconnect, Extend, Pass, Promote, Restart, Sleep, WakeUp};
+    use Turn::{Extend, Pass, Promote, Restart, Sleep, WakeUp};
     let acquire = |side, owner| Turn::Acquire(side, owner, Mode::EXCLUSIVE);
     let needed = |rule, history| {
         search(Story::Failures, Some(rule)).assert_discovery(ONE_HOLDER, history);
     };
     needed(Rule::Quarantine, vec![acquire(Old, Ann), Restart, acquire(Old, Ben)]);
-    // After the failover, the old master is still running, and grants the lock to a second owner.
-    let history = vec![acquire(Old, Sam), Promote, Disconnect, acquire(Old, Ben), Extend(New, Sam)];
-    needed(Rule::OldMaster, history);
+    // The old master is still running when Ann's lease expires there.
+    let history = [
+        &[acquire(Old, Ann)][..],
+        &[Pass; 4],
+        &[Promote, Extend(New, Ann), Sleep, Pass, WakeUp, acquire(Old, Ben)],
+    ];
+    needed(Rule::OldMaster, history.concat());
     let history = [
         &[acquire(Old, Ann), Promote, Sleep][..],
         &[Pass; 4],

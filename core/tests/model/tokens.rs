@@ -4,7 +4,9 @@ use super::KEY;
 use crate::support::at;
 use crate::support::request::{Action, Request};
 use crate::support::server::Server;
-use redis_lock_core::{Event, HoldSpec, Millis, Now, Options, Reply, StoredTokens, Token, Wait};
+use redis_lock_core::{
+    Event, HoldSpec, Millis, Now, Options, Promotion, Reply, StoredTokens, Token, Wait,
+};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 /// Acquires and releases the lock, and returns the token.
@@ -132,7 +134,7 @@ impl TokenModel {
             let _ = server.step(now, Event::LoadTokens(tokens(generation + 1)));
             return;
         }
-        let _ = server.step(now, Event::Promoted { old_master_until: None });
+        let _ = server.step(now, Event::Promoted(Promotion::default()));
         if self.without == Some(TokenRule::Generation) {
             let _ = server.step(now, Event::LoadTokens(tokens(generation)));
         }

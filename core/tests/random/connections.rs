@@ -1,7 +1,8 @@
 //! What happens to the connections: reports of the replica, written and lost replies, disconnects.
 
 use super::{State, World};
-use redis_lock_core::{ClientId, Event};
+use crate::support::server::{address, progress};
+use redis_lock_core::{ClientId, Event, Remark, Standing, SuccessionEvent};
 
 impl World {
     /// Returns the index of a random client for a request.
@@ -66,7 +67,12 @@ impl World {
             replicas.push(first.saturating_sub(lag));
         }
         self.random.shuffle(&mut replicas);
-        let event = Event::Report { offset: self.steps - 1, replicas: &replicas };
+        // The naive model counts no replicas. `succession` tests the waits for them.
+        let standing = Standing { can_be_promoted: false, ..Standing::USUAL };
+        for remark in [0, 1].map(|number| Remark::Standing(address(number), standing)) {
+            self.master.step(self.now, Event::Succession(SuccessionEvent::Remark(remark)));
+        }
+        let event = Event::Report { offset: self.steps - 1, replicas: &progress(&replicas) };
         let (_, effects) = self.master.step(self.now, event);
         self.log(&(event, &effects));
         self.prepare(&[]);

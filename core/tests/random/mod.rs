@@ -229,7 +229,8 @@ impl World {
         self.naive.wall = self.now.wall;
         self.naive.stall_until = self.stall_until();
         let naive = &mut self.naive;
-        let cause = if naive.old_master_until.is_some() { Cause::Promotion } else { Cause::Start };
+        let is_start = naive.old_master_until.is_none() && self.settings.timed_quarantine;
+        let cause = if is_start { Cause::Start } else { Cause::Promotion };
         let timed = naive
             .lasting(cause, self.quarantine_until)
             .max(naive.lasting(Cause::Stall, naive.stall_until));

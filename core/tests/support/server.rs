@@ -4,8 +4,8 @@
 use super::disk::Disk;
 use super::request::Request;
 use redis_lock_core::{
-    BootTime, Bytes, Effect, EndReason, Engine, Event, FileEvent, Hold, KeyRef, LeaseFile, LockId,
-    Memory, Millis, Now, Output, Record, RecordBuffer, Reply, Token,
+    Address, BootTime, Bytes, Effect, EndReason, Engine, Event, FileEvent, Hold, KeyRef, LeaseFile,
+    LockId, Memory, Millis, Now, Output, Progress, Record, RecordBuffer, Reply, Token,
 };
 use std::collections::BTreeMap;
 
@@ -315,6 +315,17 @@ impl Server {
         }
         commands
     }
+}
+
+/// Returns the address of the replica with this number.
+pub fn address(number: usize) -> Address {
+    Address::new(b"10.0.0.1", &number.to_le_bytes())
+}
+
+/// Returns the reports of replicas with these offsets, and with different addresses.
+pub fn progress(offsets: &[u64]) -> Vec<Progress> {
+    let report = |(number, &offset)| Progress { address: address(number), offset };
+    offsets.iter().enumerate().map(report).collect()
 }
 
 /// Calls the closure `step` until it returns `None`, and returns all effects.

@@ -2,6 +2,7 @@
 
 use super::{AHEAD, BEHIND, FIRST_MASTER, Scene};
 use crate::failover::walks::group::Link;
+use crate::support::server::progress;
 use redis_lock_core::{Event, ProtocolEvent};
 
 fn misses_answer(scene: &Scene) -> bool {
@@ -54,7 +55,10 @@ fn the_answer_of_a_replica_that_may_have_left_does_not_count() {
     for is_rest_silent in [false, true] {
         let mut scene = Scene::new();
         let offset = scene.group.nodes[FIRST_MASTER].offset();
-        scene.group.step(FIRST_MASTER, Event::Report { offset, replicas: &[offset, offset, 0] });
+        scene.group.step(
+            FIRST_MASTER,
+            Event::Report { offset, replicas: &progress(&[offset, offset, 0]) },
+        );
         assert!(!misses_answer(&scene));
         if is_rest_silent {
             scene.switch(AHEAD, false);
@@ -98,7 +102,9 @@ fn a_master_expects_answers_until_a_silent_replica_has_answered() {
 fn a_master_expects_the_answer_of_a_third_replica() {
     let mut scene = Scene::new();
     let offset = scene.group.nodes[FIRST_MASTER].offset();
-    scene.group.step(FIRST_MASTER, Event::Report { offset, replicas: &[offset, offset, 0] });
+    scene
+        .group
+        .step(FIRST_MASTER, Event::Report { offset, replicas: &progress(&[offset, offset, 0]) });
     assert!(scene.engine(FIRST_MASTER).expects_answers());
 }
 

@@ -2,6 +2,7 @@
 
 use super::{AHEAD, BEHIND, FIRST_MASTER, MAX_TTL, Scene, USUAL, Way, cause_of};
 use crate::failover::walks::group::{Link, Restart};
+use crate::support::server::progress;
 use redis_lock_core::{Cause, Event, Group, Millis, Reason, longest_lease};
 
 /// Returns the time for which the master says that it grants nothing.
@@ -142,9 +143,10 @@ fn a_third_replica_stops_grants_unless_it_confirms_nothing() {
     scene.hold("k", "ann", USUAL);
     let offset = scene.group.nodes[FIRST_MASTER].offset();
     let report = |scene: &mut Scene, third| {
-        scene
-            .group
-            .step(FIRST_MASTER, Event::Report { offset, replicas: &[offset, offset, third] });
+        scene.group.step(
+            FIRST_MASTER,
+            Event::Report { offset, replicas: &progress(&[offset, offset, third]) },
+        );
     };
     report(&mut scene, offset);
     let client = scene.acquire("other", "bob", USUAL);
