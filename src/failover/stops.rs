@@ -4,17 +4,21 @@
 use crate::server::api::{Level, log};
 use crate::server::global::Global;
 use crate::state;
-use redis_lock_core::{Cause, Engine, Quarantine};
+use redis_lock_core::{BootTime, Cause, Engine, Millis, Quarantine};
 
 const CURE: &str = "set redislock.allow-second-holder to yes, and then to no";
+
+/// A replica that only connects again is late for less than this.
+const MOMENT: Millis = Millis::new(1_000);
 
 /// The states that the log has already reported.
 struct Logged {
     cause: Option<Cause>,
-    has_late_replica: bool,
+    /// Since when a replica has been late, and whether the log has that.
+    late: Option<(BootTime, bool)>,
 }
 
-static LOGGED: Global<Logged> = Global::new(Logged { cause: None, has_late_replica: false });
+static LOGGED: Global<Logged> = Global::new(Logged { cause: None, late: None });
 
 /// The server calls this periodically. Before the first call, a restarted cluster replica seems to be
 /// a master.
@@ -68,17 +72,23 @@ fn explain(Quarantine { cause, left }: Quarantine) -> Option<String> {
 }
 
 fn log_late_replica() {
-    let has_late = state::read(Engine::late_replicas) > 0;
-    match (LOGGED.with(|it| std::mem::replace(&mut it.has_late_replica, has_late)), has_late) {
-        (false, true) => {
-            let text = format!(
-                "a replica is late, and may have been promoted. Commits and long leases stop until \
-                 it is back, or until the sentinels or the cluster rule that out. If they are gone, \
-                 and there is no other master, {CURE}"
-            );
-            log(Level::Warning, &text);
+    let before = LOGGED.with(|logged| logged.late.take());
+    if state::read(Engine::late_replicas) == 0 {
+        if let Some((_, true)) = before {
+            log(Level::Notice, "no replica stops commits any more");
         }
-        (true, false) => log(Level::Notice, "no replica stops commits any more"),
-        _ => {}
+        return;
     }
+    let now = state::boot_now();
+    let (since, was_logged) = before.unwrap_or((now, false));
+    let is_lasting = since.after(MOMENT) <= now;
+    if is_lasting && !was_logged {
+        let text = format!(
+            "a replica is late, and may have been promoted. Commits and long leases stop until it \
+             is back, or until the sentinels or the cluster rule that out. If they are gone, and \
+             there is no other master, {CURE}"
+        );
+        log(Level::Warning, &text);
+    }
+    LOGGED.with(|logged| logged.late = Some((since, is_lasting)));
 }

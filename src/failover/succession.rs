@@ -71,8 +71,6 @@ pub fn promotion(ctx: Context<'_>) -> Promotion {
     let old_master = nodes.iter().flatten().find(|node| Some(&node.id) == master_id.as_ref());
     let first_missing: u64 = ctx.replication_field(c"second_repl_offset").parse().unwrap_or(0);
     let id = ctx.replication_field(c"master_replid2");
-    // INFO has this field only if `min-replicas-to-write` is on.
-    let needs_replicas = !ctx.replication_field(c"min_slaves_good_slaves").is_empty();
     let max_lag_s = ctx.config(c"min-replicas-max-lag").and_then(|it| it.parse().ok());
     Promotion {
         stream: Stream::new(id.as_bytes(), first_missing.saturating_sub(1)),
@@ -80,7 +78,7 @@ pub fn promotion(ctx: Context<'_>) -> Promotion {
         subscribers: if ctx.flags().is_cluster() { 0 } else { ctx.sentinel_subscribers() },
         node_timeout: nodes.is_some().then(|| witnesses::node_timeout(ctx)),
         has_master_failed: old_master.is_some_and(|node| node.has_flag("fail")),
-        max_lag: needs_replicas.then(|| Millis::new(max_lag_s.unwrap_or(10) * 1_000)),
+        max_lag: Millis::new(max_lag_s.unwrap_or(10) * 1_000),
     }
 }
 

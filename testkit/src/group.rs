@@ -80,6 +80,18 @@ impl Client {
         self.insist(&format!("REPLICAOF 127.0.0.1 {port}"));
     }
 
+    /// Ends each pause and stop of this master, as an operator can.
+    pub fn end_quarantine(&mut self) {
+        self.say("CONFIG SET redislock.allow-second-holder yes");
+        self.say("CONFIG SET redislock.allow-second-holder no");
+    }
+
+    /// Makes this replica a master that grants locks at once.
+    pub fn promote_without_pause(&mut self) {
+        self.say("REPLICAOF NO ONE");
+        self.end_quarantine();
+    }
+
     /// Waits until this replica has loaded the data of its master.
     pub fn wait_for_link(&mut self) {
         until("the link is up", || self.text("INFO replication").contains("master_link_status:up"));

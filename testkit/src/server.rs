@@ -255,6 +255,7 @@ impl Server {
             fs::remove_file(self.directory().join(name)).ok();
         }
         fs::remove_file(self.lease_file()).ok();
+        fs::remove_file(self.lease_file().with_extension("peers")).ok();
     }
 
     /// Kills the server, and starts it again with the same files.

@@ -30,13 +30,16 @@ impl Stream {
         self.wire.command().expect("a command")
     }
 
-    /// Returns the commands that the server has replicated since the last call, except PING and
-    /// SELECT. Sends PUBLISH through `client`, and reads the stream until this PUBLISH arrives.
+    /// Returns the commands that the server has replicated since the last call, except PING, SELECT
+    /// and greetings. Sends PUBLISH through `client`, and reads the stream until this PUBLISH arrives.
     pub fn heard(&mut self, client: &mut Client) -> Vec<String> {
         self.markers += 1;
         let marker = format!("PUBLISH marker:{} x", self.markers);
         client.say(&marker);
-        let commands = std::iter::repeat_with(|| shown(&self.command()));
+        let is_greeting =
+            |words: &[Vec<u8>]| words.get(5).is_some_and(|it| it.starts_with(b"succession:"));
+        let commands = std::iter::repeat_with(|| self.command()).filter(|it| !is_greeting(it));
+        let commands = commands.map(|words| shown(&words));
         let commands = commands.take_while(|command| *command != marker);
         commands.filter(|it| it != "PING" && !it.starts_with("SELECT ")).collect()
     }

@@ -98,7 +98,7 @@ fn a_promoted_replica_has_the_new_modes_and_replies_to_a_repeat() {
     let token = old.fence("up").expect("alice holds it");
     let repeat = format!("LOCK.CHANGE up alice {}", token - 1);
     assert!(new.error_of(&repeat).starts_with("READONLY "));
-    new.say("REPLICAOF NO ONE");
+    new.promote_without_pause();
     assert_eq!(new.number(&repeat), token);
 }
 

@@ -22,6 +22,7 @@ mod replication;
 mod restart;
 mod retirement;
 mod shared_locks;
+mod succession;
 mod waiting;
 
 use redis_lock_testkit as support;

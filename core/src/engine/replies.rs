@@ -37,7 +37,7 @@ impl Engine {
 
     pub(super) fn close_connection(&mut self, client: ClientId) {
         self.give_up(client);
-        self.locks.set_closed(client, true);
+        self.locks.on_close(client);
     }
 
     /// Returns whether [`crate::Event::Expire`] must end holds that connections have left behind.

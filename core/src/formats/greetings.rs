@@ -73,6 +73,11 @@ impl Notice {
         encode(self, TAG.to_vec())
     }
 
+    /// Returns whether a message from a master begins like a notice.
+    pub fn is_in(message: &[u8]) -> bool {
+        message.starts_with(TAG)
+    }
+
     /// Returns `None` for another kind of message, or one from a later release.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes)

@@ -28,8 +28,8 @@ pub struct Promotion {
     pub node_timeout: Option<Millis>,
     /// Whether the cluster has flagged the old master as failed.
     pub has_master_failed: bool,
-    /// `min-replicas-max-lag`, if `min-replicas-to-write` is on.
-    pub max_lag: Option<Millis>,
+    /// `min-replicas-max-lag`.
+    pub max_lag: Millis,
 }
 
 impl Promotion {
@@ -80,11 +80,9 @@ impl Pause {
         if has_left && promotion.subscribers > 0 {
             // The old master expects no successor, and so never stops.
             left = Millis::MAX;
-        } else if settings.timed_quarantine
-            && let Some(lag) = promotion.max_lag
-        {
+        } else if settings.timed_quarantine {
             // Without witnesses, only `min-replicas-to-write` stops the old master.
-            left = left.max(lag.plus(MARGIN));
+            left = left.max(promotion.max_lag.plus(MARGIN));
             pause.time_without_replicas = Some(left);
         }
         pause.wait_for_old_master(now.after(left), settings);

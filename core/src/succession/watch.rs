@@ -110,7 +110,7 @@ impl Watch {
     pub fn at_start(now: BootTime, saved: &Watchers, is_cluster: bool) -> Self {
         let watcher = match is_cluster {
             true => Some(Watcher::Cluster),
-            false => (saved.subscribers + saved.sentinels > 0).then_some(Watcher::Sentinels),
+            false => (saved.subscribers.max(saved.sentinels) > 0).then_some(Watcher::Sentinels),
         };
         let peak = |count| Peak { count, seen: now };
         Self {

@@ -317,7 +317,7 @@ impl Scene {
         let promotion = Promotion {
             node_timeout: Some(node_timeout),
             has_master_failed: true,
-            max_lag: Some(Millis::new(MAX_LAG_MS)),
+            max_lag: Millis::new(MAX_LAG_MS),
             ..Promotion::default()
         };
         let witnesses = Witnesses::Cluster { node_timeout, silences: &[], has_replica: false };

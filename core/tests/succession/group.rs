@@ -247,7 +247,7 @@ impl Group {
             subscribers: self.observers.subscribers(),
             node_timeout: self.observers.node_timeout,
             has_master_failed,
-            max_lag: None,
+            max_lag: Millis::ZERO,
         };
         self.step(id, Event::Promoted(promotion));
         self.begin_stream(id);

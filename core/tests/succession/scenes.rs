@@ -145,7 +145,7 @@ fn a_strict_pause_outlasts_the_lag_and_the_wait_for_replicas() {
         1,
         Event::Configure(Settings { timed_quarantine: true, max_ttl, ..Settings::default() }),
     );
-    let max_lag = Some(Millis::new(20_000));
+    let max_lag = Millis::new(20_000);
     group.leave_master(1);
     group.step(1, Event::Promoted(Promotion { max_lag, ..Promotion::default() }));
     group.pass(5_000);

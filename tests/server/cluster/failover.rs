@@ -35,6 +35,7 @@ fn waiters_get_an_error_in_a_failover_and_holders_stay() {
     }
     let last = tokens.last().copied().unwrap_or_default();
     eventually("the new master serves", || is_ready(&mut on_replica));
+    on_replica.wait_for("redislock_quarantine_cause", "none");
     assert_eq!(on_replica.fence("held"), Some(held));
     let token = eventually("the short leases expire", || on_replica.acquire("k", "new", 60_000));
     assert!(token > last, "{token} after {last}");

@@ -80,7 +80,7 @@ fn a_new_master_begins_with_its_holders_and_waiters() {
     old.release("seat:2", "alice");
     catch_up(&mut old, &mut new);
     assert_eq!(new.say("LOCK.STATS"), Value::Array(Vec::new()));
-    new.say("REPLICAOF NO ONE");
+    new.promote_without_pause();
     let columns = ["holders", "waiters", "grants", "holds"];
     assert_eq!(columns.map(|name| integer(&only_row(&mut new), name)), [1, 1, 0, 0]);
     assert!(integer(&only_row(&mut new), "blocking-hold-us") > 0);

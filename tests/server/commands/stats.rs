@@ -3,7 +3,7 @@
 use crate::support::{Client, Server, Transcript, replica_of};
 use std::collections::BTreeMap;
 
-const FIELDS: [&str; 42] = [
+const FIELDS: [&str; 45] = [
     "locks",
     "waiters",
     "queued",
@@ -46,6 +46,9 @@ const FIELDS: [&str; 42] = [
     "lease_file",
     "forgotten",
     "crash_gap_ms",
+    "watched_by",
+    "counted_replicas",
+    "late_replicas",
 ];
 
 fn fields(client: &mut Client, section: &str) -> Vec<(String, u64)> {

@@ -12,7 +12,7 @@ const UNCONFIRMED: &str = "UNBLOCKED too few replicas have confirmed the commit 
 
 /// Returns a group in which `k` is held, and the beginning of a commit under that lock.
 fn holding(settings: &[&str]) -> (Trio, String) {
-    let trio = Trio::with(settings);
+    let trio = Trio::with(&[settings, &["appendonly yes"]].concat());
     let token = confirmed(&mut trio.client(0), "LOCK.ACQUIRE k alice 600000");
     (trio, format!("LOCK.COMMIT k {token}"))
 }
@@ -62,6 +62,16 @@ fn the_reply_comes_only_after_enough_replicas_have_the_writes() {
             [value.to_string(), value.to_string()]
         );
     }
+}
+
+#[test]
+fn without_the_option_a_commit_waits_until_the_second_replica_confirms_or_is_dropped() {
+    let (trio, commit) = holding(&[]);
+    let mut master = trio.client(0);
+    master.wait_for("redislock_counted_replicas", "2");
+    let _second = pause(&trio.servers[2]);
+    master.say(&format!("{commit} 2 INCR n"));
+    assert_eq!(master.info("redislock_counted_replicas"), "1");
 }
 
 /// Otherwise the client could act on data that a failover then loses.

@@ -8,12 +8,11 @@ use crate::support::{Waiter, eventually};
 fn a_master_that_may_lack_a_hold_denies_nothing() {
     let (trio, token) = with_lonely_master();
     let mut master = trio.client(2);
-    let guard = format!("LOCK.GUARD k {token} SET data 1");
+    let guard = format!("LOCK.GUARD k {token} EXISTS data");
     for line in ["LOCK.FENCE k", &format!("LOCK.FENCE k {token}"), &guard] {
         let error = master.error_of(line);
         assert!(error.starts_with("QUARANTINE "), "{line}: {error}");
     }
-    assert!(!master.exists("data"));
     assert_eq!(master.info("redislock_stale_guards"), "0");
 
     let lines = [
@@ -33,7 +32,7 @@ fn a_master_that_may_lack_a_hold_denies_nothing() {
 
     trio.follow(1, 2);
     assert_kept(&mut master, "k", token);
-    assert_eq!(master.text(&guard), "OK");
+    assert_eq!(master.number(&guard), 0);
 }
 
 #[test]
@@ -53,12 +52,15 @@ fn after_the_doubt_an_owner_hears_that_it_has_no_hold() {
 }
 
 #[test]
-fn in_a_doubt_fence_and_guard_accept_a_live_token() {
+fn in_a_doubt_fence_and_a_guarded_read_accept_a_live_token() {
     let trio = Trio::start();
     let mut master = trio.client(0);
     let token = confirmed(&mut master, "LOCK.ACQUIRE k alice 600000");
     trio.begin_doubt();
     assert_eq!(master.fence("k"), Some(token));
     assert!(master.is_live("k", token));
-    assert_eq!(master.text(&format!("LOCK.GUARD k {token} SET data 1")), "OK");
+    assert_eq!(master.number(&format!("LOCK.GUARD k {token} EXISTS data")), 0);
+    assert!(
+        master.error_of(&format!("LOCK.GUARD k {token} SET data 1")).starts_with("QUARANTINE ")
+    );
 }

@@ -1,7 +1,7 @@
 //! Rule 8: a member of a group does not lose the setting by a restart.
 
 use super::{OFF, SETTINGS, Trio, assert_kept, confirmed, shut_down, switch};
-use crate::support::{Server, eventually, in_repository};
+use crate::support::{Server, catch_up, eventually, in_repository, replica_of, until};
 use std::fs;
 
 const CURE: &str = "has been in a group. If it now runs alone, set it to no";
@@ -64,17 +64,18 @@ fn an_explicit_no_wins_and_config_rewrite_writes_the_missing_line() {
 }
 
 #[test]
-fn a_member_accepts_each_value_that_its_error_lists() {
-    let mut trio = Trio::start();
-    shut_down(&mut trio.servers[1]);
-    start_with(&mut trio.servers[1], "redislock.confirm-grants unset");
-    let mut client = trio.client(1);
-    let error = client.error_of("CONFIG SET redislock.confirm-grants maybe");
-    assert!(error.ends_with(": no, yes, unset"), "{error}");
-    for (value, result) in [("unset", "yes"), ("no", "no"), ("unset", "no"), ("yes", "yes")] {
-        switch(&mut client, value);
-        assert_eq!(setting(&trio.servers[1]), result);
-    }
+fn a_replica_adopts_the_setting_unless_it_has_an_explicit_no() {
+    let master = Server::with(&SETTINGS);
+    let [missing, explicit] = [&[][..], &[OFF]].map(|lines| replica_of(&master, lines));
+    until("the replica adopts it", || setting(&missing) == "yes");
+    assert!(missing.log().contains("is now on, because the master has it"));
+    catch_up(&mut master.client(), &mut explicit.client());
+    assert_eq!(setting(&explicit), "no");
+
+    switch(&mut missing.client(), "no");
+    let _third = replica_of(&master, &[]);
+    catch_up(&mut master.client(), &mut missing.client());
+    assert_eq!(setting(&missing), "no");
 }
 
 #[test]

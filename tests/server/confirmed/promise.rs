@@ -1,20 +1,23 @@
-//! A server that cannot keep the promise of one holder says why.
+//! A server that cannot keep the promise of one holder says why, and neither grants nor confirms.
 
 use super::group::{Node, certificates};
-use super::switch;
+use super::{Trio, confirmed};
 use crate::support::server::free_port;
-use crate::support::{Server, Stream, eventually};
+use crate::support::{Server, Stream, eventually, until};
 
 const VERDICT: &str = "redislock_one_holder";
 
 fn assert_says(server: &Server, reason: &str) {
-    let mut client = server.client();
-    eventually(reason, || (client.info(VERDICT) == reason).then_some(()));
-    assert!(server.log().contains(&format!("cannot keep its promise: {reason}")), "{reason}");
+    server.client().wait_for(VERDICT, reason);
+}
+
+fn assert_logs(server: &Server, reason: &str) {
+    assert_says(server, reason);
+    until(reason, || server.log().contains(&format!("nothing, because {reason}")));
 }
 
 #[test]
-fn info_and_the_server_log_name_each_setting_that_breaks_the_promise() {
+fn a_master_refuses_and_names_each_setting_that_breaks_the_promise() {
     let eviction = ["maxmemory 1gb", "maxmemory-policy allkeys-lru", "rename-command CONFIG \"\""];
     for (settings, reason) in [
         (&eviction[..], "maxmemory-policy can evict locks"),
@@ -24,7 +27,15 @@ fn info_and_the_server_log_name_each_setting_that_breaks_the_promise() {
         (&["rename-command MIGRATE other"], "MIGRATE has been renamed"),
         (&["rename-command CONFIG other"], "CONFIG has been renamed"),
     ] {
-        assert_says(&Server::with(&[&super::SETTINGS[..], settings].concat()), reason);
+        let server = Server::with(&[&super::SETTINGS[..], settings].concat());
+        assert_logs(&server, reason);
+        let mut client = server.client();
+        if settings == ["cluster-enabled yes"] {
+            client.say("CLUSTER ADDSLOTSRANGE 0 16383");
+            until("the cluster is up", || client.try_call(&["GET", "k"]).is_ok());
+        }
+        let error = client.error_of("LOCK.ACQUIRE k alice 1000");
+        assert!(error.starts_with("MISCONF ") && error.contains(reason), "{error}");
     }
 }
 
@@ -39,17 +50,52 @@ fn a_master_needs_two_replicas_and_a_replica_must_have_none() {
     other.server.kill();
     master.reaches(VERDICT, "only one replica");
     fourth.follow(&mut replica);
-    assert_says(&replica.server, "this replica has a replica");
+    assert_logs(&replica.server, "this replica has a replica");
     replica.server.kill();
     master.reaches(VERDICT, "no replica");
 }
 
 #[test]
-fn a_writable_replica_says_so() {
-    let mut master = Node::with(&[]);
-    let mut replica = Node::with(&["replica-read-only no"]);
-    replica.follow(&mut master);
-    assert_says(&replica.server, "replica-read-only is no");
+fn a_master_stops_at_once_for_a_new_setting_and_goes_on_after_the_cure() {
+    let trio = Trio::start();
+    let mut master = trio.client(0);
+    confirmed(&mut master, "LOCK.ACQUIRE k alice 600000");
+    master.say("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");
+    assert!(master.error_of("LOCK.EXTEND k alice 600000").starts_with("MISCONF "));
+    master.say("CONFIG SET maxmemory-policy noeviction");
+    assert_eq!(confirmed(&mut master, "LOCK.EXTEND k alice 600000"), 1);
+}
+
+#[test]
+fn a_writable_replica_confirms_nothing() {
+    let mut trio = Trio::start();
+    trio.servers[2].kill();
+    let mut master = trio.client(0);
+    trio.client(1).say("CONFIG SET replica-read-only no");
+    assert_logs(&trio.servers[1], "replica-read-only is no");
+    master.wait_for(VERDICT, "a replica does not confirm");
+    master.wait_for("redislock_quarantine_cause", "none");
+    assert!(master.error_of("LOCK.ACQUIRE k alice 1000").starts_with("NOREPLICAS "));
+    trio.client(1).say("CONFIG SET replica-read-only yes");
+    confirmed(&mut master, "LOCK.ACQUIRE k alice 1000");
+}
+
+#[test]
+fn only_a_group_with_an_aof_takes_a_write_that_waits() {
+    let trio = Trio::start();
+    let mut master = trio.client(0);
+    let token = confirmed(&mut master, "LOCK.ACQUIRE k alice 600000");
+    let writes =
+        [format!("LOCK.COMMIT k {token} 2 INCR n"), format!("LOCK.GUARD k {token} INCR n")];
+    for write in &writes {
+        let error = master.error_of(write);
+        assert!(error.contains("has run nothing") && error.contains("appendonly yes"), "{error}");
+    }
+    master.say(&format!("LOCK.COMMIT k {token} 2 GET n"));
+    master.say(&format!("LOCK.COMMIT k {token} REPLICAS 0 2 INCR n"));
+    master.say("CONFIG SET appendonly yes");
+    master.wait_for("aof_rewrite_in_progress", "0");
+    assert_eq!(master.number(&writes[1]), 2);
 }
 
 #[test]
@@ -115,14 +161,13 @@ fn the_password_reaches_no_log_if_a_command_of_the_answer_is_renamed() {
         let renamed = format!("rename-command {command} other");
         let [mut master, mut replica] = [(); 2].map(|()| Node::with(&[&renamed, "loglevel debug"]));
         // The AUTH command may be renamed, so the replica opens its link before it gets a password.
-        switch(&mut replica.admin, "no");
         replica.follow(&mut master);
         replica.reaches("master_link_status", "up");
         replica.admin.say(&format!("CONFIG SET masterauth {PASSWORD}"));
-        switch(&mut replica.admin, "yes");
-        eventually("the replica logs the failure", || {
-            replica.server.log().contains("may not have received an answer").then_some(())
-        });
+        let failures = || replica.server.log().matches("may not have received an answer").count();
+        let before = failures();
+        let _stream = Stream::of(master.server.port());
+        until("the replica logs a failure", || failures() > before);
         for node in [master, replica] {
             assert!(!node.server.log().contains(PASSWORD), "{command}");
         }

@@ -115,7 +115,9 @@ fn a_promoted_replica_keeps_an_evicted_key_closed_unless_the_master_has_freed_it
     client.release("freed", "bob");
     let mut on_replica = replica.client();
     catch_up(&mut client, &mut on_replica);
-    on_replica.say("REPLICAOF NO ONE");
+    client.say("FAILOVER");
+    on_replica.wait_for("role", "master");
+    on_replica.wait_for("redislock_quarantine_cause", "none");
     assert_forgotten(&mut on_replica, "k", token);
     on_replica.acquired("freed", "carol", 1_000);
 }

@@ -27,7 +27,8 @@ fn quarantine_left(client: &mut Client) -> u64 {
     let Err(error) = reply else { return 0 };
     let error = error_line(&error);
     assert!(error.starts_with("QUARANTINE "), "{error}");
-    error.split(' ').rev().nth(1).and_then(|ms| ms.parse().ok()).expect("in N ms")
+    // The first number is the time left. A later one can be a shorter delay.
+    error.split(' ').find_map(|word| word.parse().ok()).expect("N ms")
 }
 
 fn is_full(left_ms: u64) -> bool {
@@ -62,6 +63,9 @@ fn a_restart_with_other_settings_shortens_or_ends_the_wait() {
     assert!(is_full(quarantine_left(&mut server.client())));
     server.stop();
     server.start_once_with(&["redislock.quarantine no"]);
+    assert!(quarantine_left(&mut server.client()) <= 30_000);
+    server.stop();
+    server.start_once_with(&["redislock.allow-second-holder yes"]);
     assert_eq!(quarantine_left(&mut server.client()), 0);
 }
 
@@ -145,7 +149,6 @@ fn known_holds_stay_valid_in_quarantine() {
     let mut client = server.client();
     assert!(is_full(quarantine_left(&mut client)));
     assert_eq!(client.fence("k"), Some(token));
-    assert_eq!(client.acquire("k", "alice", 60_000), Some(token));
     assert_eq!(client.acquire("k", "bob", 60_000), None, "it is held");
     assert_eq!(client.number("LOCK.EXTEND k alice 60000"), 1);
     assert_eq!(client.number(&format!("LOCK.GUARD k {token} INCR n")), 1);
@@ -206,8 +209,7 @@ fn a_promoted_replica_does_not_trust_what_the_old_master_may_have_ended() {
     assert_eq!(on_replica.number("LOCK.EXTEND long alice 600000"), 1);
     let error = on_replica.error_of("LOCK.EXTEND short alice 600000");
     assert!(error.starts_with("QUARANTINE "), "{error}");
-    eventually("the session ends", || (!on_replica.exists("session")).then_some(()));
-    assert_eq!(on_replica.number("LOCK.EXTEND session alice 600000"), 0);
+    assert!(on_replica.error_of("LOCK.EXTEND session alice 600000").starts_with("QUARANTINE "));
 
     replica.crash();
     let left = quarantine_left(&mut replica.client());

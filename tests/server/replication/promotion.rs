@@ -25,7 +25,7 @@ fn a_promoted_replica_keeps_holders_leases_and_cooldowns() {
     });
     catch_up(&mut on_master, &mut on_replica);
     master.kill();
-    on_replica.say("REPLICAOF NO ONE");
+    on_replica.promote_without_pause();
 
     assert_eq!(on_replica.fence("held"), Some(held));
     for key in ["cooling", "session"] {
@@ -76,12 +76,12 @@ fn an_old_dump_does_not_change_the_generation_of_tokens() {
     on_master.acquired("k", "alice", 600_000);
     on_master.say("REPLICAOF 127.0.0.1 1");
     let dump = on_master.bytes(&["DUMP", "k"]);
-    on_master.say("REPLICAOF NO ONE");
+    on_master.promote_without_pause();
     let replica = replica_of(&master, &[]);
     let mut on_replica = replica.client();
     on_master.call(&[b"RESTORE".as_slice(), b"copy", b"0", &dump]);
     catch_up(&mut on_master, &mut on_replica);
-    on_replica.say("REPLICAOF NO ONE");
+    on_replica.promote_without_pause();
     assert_ne!(generation(&mut on_master), generation(&mut on_replica));
 }
 
@@ -106,7 +106,7 @@ fn all_tokens_of_a_promoted_replica_are_above_those_of_the_old_master() {
     let mut on_second = second.client();
     let mut last = grant(&mut on_old);
     catch_up(&mut on_old, &mut on_replica);
-    on_replica.say("REPLICAOF NO ONE");
+    on_replica.promote_without_pause();
     assert!(grant(&mut on_replica) > raised);
     for _ in 0..50 {
         let before = grant(&mut on_old);
@@ -117,7 +117,7 @@ fn all_tokens_of_a_promoted_replica_are_above_those_of_the_old_master() {
     // A second promotion must lead to larger tokens than the first.
     last = grant(&mut on_replica);
     catch_up(&mut on_replica, &mut on_second);
-    on_second.say("REPLICAOF NO ONE");
+    on_second.promote_without_pause();
     assert!(grant(&mut on_second) > last);
     assert!(grant(&mut on_second) > grant(&mut on_replica));
 }
@@ -139,7 +139,7 @@ fn a_demoted_master_adopts_the_locks_of_the_new_master() {
     eventually("the link is up", || (on_old.info("master_link_status") == "up").then_some(()));
     assert_same(&mut on_new, &mut on_old);
 
-    on_old.say("REPLICAOF NO ONE");
+    on_old.promote_without_pause();
     assert!(!on_old.is_live("k", lost));
     assert!(on_old.acquired("k", "carol", 60_000) > lost.max(kept));
 }
@@ -150,7 +150,7 @@ fn replicas_can_follow_a_promoted_replica() {
     let [second, third] = [(); 2].map(|()| replica_of(&first, &[]));
     let mut on_second = second.client();
     let mut on_third = third.client();
-    on_second.say("REPLICAOF NO ONE");
+    on_second.promote_without_pause();
     on_second.acquired("before", "alice", 600_000);
     on_third.say(&format!("REPLICAOF 127.0.0.1 {}", second.port()));
     on_second.acquired("during", "bob", 600_000);

@@ -56,7 +56,7 @@ fn waiters_keep_their_order_across_a_failover() {
             (client.info("redislock_queued") == "4").then_some(())
         });
         master.server.kill();
-        client.say("REPLICAOF NO ONE");
+        client.promote_without_pause();
         let mut new_master = Transcript::on(replica);
         new_master.check(RETURN);
         new_master.server.assert_healthy();

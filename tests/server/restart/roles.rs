@@ -15,7 +15,7 @@ fn a_replica_has_no_file_until_its_promotion() {
     catch_up(&mut master.client(), &mut client);
     assert_eq!(client.info("redislock_lease_file"), "off");
     assert!(!replica.lease_file().exists());
-    client.say("REPLICAOF NO ONE");
+    client.promote_without_pause();
     client.acquired("other", "bob", HOUR_MS);
     replica.crash();
     assert_forgotten(&mut replica.client(), "k", token);

@@ -112,7 +112,7 @@ fn wait_after_a_grant_waits_until_replicas_have_it() {
         "
         LOCK.ACQUIRE k alice 60000                  -> t1
         WAIT 1 20000                                -> 1
-        bob: LOCK.ACQUIRE k bob 60000 BLOCK 0       -> waits
+        bob: LOCK.ACQUIRE k bob 30000 BLOCK 0       -> waits
         ",
     );
     replica.signal("STOP");

@@ -102,7 +102,7 @@ fn a_server_that_becomes_a_replica_turns_thousands_of_waiters_away() {
         let reply = waiter.reply().expect("a reply");
         assert!(reply.starts_with("UNBLOCKED "), "{reply}");
     }
-    client.say("REPLICAOF NO ONE");
+    client.promote_without_pause();
     assert_eq!(client.release("k", "holder"), 1);
     client.acquired("k", "next", 60_000);
     server.assert_healthy();

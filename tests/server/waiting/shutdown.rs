@@ -68,7 +68,7 @@ fn a_shutdown_that_continues_grants_nothing() {
     replica.signal("CONT");
     at.check("bob: -> closed");
     let mut client = replica.client();
-    client.say("REPLICAOF NO ONE");
+    client.promote_without_pause();
     let token = eventually("the lock is free", || client.acquire("k", "dave", 60_000));
     assert!(token > at.token("t1"));
     replica.assert_healthy();

@@ -180,6 +180,7 @@ fn waiters_of_a_server_that_becomes_a_replica_get_an_error() {
         carol:                          -> UNBLOCKED...
         DBSIZE                          => 0
         REPLICAOF NO ONE
+        CONFIG SET redislock.allow-second-holder yes
         LOCK.ACQUIRE k dave 60000       -> t2
         ",
     );
