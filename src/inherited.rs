@@ -13,8 +13,10 @@ pub enum Origin {
     Default,
     /// redis.conf or CONFIG SET.
     Operator,
-    /// Nobody has set it. It is on because of `redislock.complete`, or because of the master.
+    /// Nobody has set it. It is on because `redislock.complete` has named a group.
     Group,
+    /// Nobody has set it. It is on because this server's master has it.
+    Master,
 }
 
 static ORIGIN: Global<Origin> = Global::new(Origin::Default);
@@ -31,18 +33,21 @@ pub fn set_origin(new: Origin) {
 }
 
 fn is_inherited() -> bool {
-    origin() == Origin::Group
+    matches!(origin(), Origin::Group | Origin::Master)
 }
 
-/// Returns whether a replica takes the setting over from its master.
-pub fn adopt() -> bool {
-    if origin() != Origin::Default {
-        return false;
-    }
-    set_origin(Origin::Group);
-    let text = "redislock.confirm-grants is not set, but is now on, because the master has it. Set \
-                it to yes or no in redis.conf";
-    log(Level::Warning, text);
+/// Returns whether a replica switches the setting, because its master has this value.
+pub fn adopt(is_on: bool) -> bool {
+    let (origin, level, value) = match (origin(), is_on) {
+        (Origin::Default, true) => (Origin::Master, Level::Warning, "on"),
+        (Origin::Master, false) => (Origin::Default, Level::Notice, "off"),
+        _ => return false,
+    };
+    set_origin(origin);
+    log(
+        level,
+        &format!("redislock.confirm-grants is not set, and is now {value}, as on the master"),
+    );
     true
 }
 

@@ -8,7 +8,7 @@ use crate::output::Effect;
 use crate::succession::look::Look;
 use crate::succession::reign::{Ends, Reign, Stream};
 use crate::succession::watch::{Watch, Watcher};
-use crate::time::{BootTime, Millis, Now};
+use crate::time::{BootTime, Now};
 
 /// The number of forgotten holds in one notice.
 const PAGE: usize = 1_024;
@@ -93,6 +93,7 @@ impl Engine {
         let greeting = Notice::Greeting {
             question: succession.pause.question(now),
             crash_wait: now.until(self.role.crash_until.unwrap_or_default()),
+            confirms_grants: self.settings.confirm_grants,
         };
         let relative = |entry: &Entry| {
             Entry { until: BootTime::ZERO.after(now.until(entry.until)), ..*entry }.encode()
@@ -105,11 +106,14 @@ impl Engine {
 
     fn take_notice(&mut self, now: BootTime, notice: &Notice) {
         match *notice {
-            Notice::Greeting { question, crash_wait } => {
+            Notice::Greeting { question, crash_wait, .. } => {
                 let succession = &mut self.role.succession;
                 succession.master_crash_until = Some(now.after(crash_wait));
                 self.locks.drop_keyless(|_| true);
-                if let (Some(reign), Some(question)) = (succession.reign.take(), question) {
+                // A greeting from the backlog can be too old for an answer, so one answer is not
+                // enough. A master that asks no more may grant locks that the reign does not know.
+                succession.reign.take_if(|_| question.is_none());
+                if let Some((reign, question)) = succession.reign.zip(question) {
                     let remark = Remark::Testimony(reign.testify(now, question));
                     self.out.effects.push(Effect::Answer(remark.encode().into()));
                 }
@@ -130,8 +134,7 @@ impl Engine {
         let succession = &mut self.role.succession;
         match remark {
             Remark::Testimony(testimony) => {
-                let is_of_use = succession.pause.hear(now, &testimony, &self.settings);
-                if is_of_use && testimony.forgotten > Millis::ZERO {
+                if succession.pause.hear(now, &testimony, &self.settings) {
                     let until = now.after(testimony.forgotten);
                     self.role.crash_until = self.role.crash_until.max(Some(until));
                     succession.sent.repeat_greeting();
@@ -155,7 +158,11 @@ impl Engine {
             return;
         }
         // A restarted cluster replica seems to be a master for a moment, of its real master's stream.
-        if !succession.sent.has_had_replica() || !self.settings.has_pause() {
+        if !succession.sent.has_had_replica() {
+            succession.reign = succession.reign.and(Some(Reign::default()));
+            return;
+        }
+        if !self.settings.has_pause() {
             succession.reign = Some(Reign::default());
             return;
         }

@@ -21,6 +21,8 @@ pub enum Notice {
         question: Option<Stream>,
         /// The rest of the master's wait after a crash.
         crash_wait: Millis,
+        /// The master's `redislock.confirm-grants`.
+        confirms_grants: bool,
     },
     /// A page of forgotten holds, as entries of the lease file. Their times count from now.
     Forgotten(Vec<[u64; ENTRY_WORDS]>),

@@ -24,7 +24,7 @@ pub(crate) struct Succession {
     pub watch: watch::Watch,
     pub counted: counted::Counted,
     pub sent: reign::Sent,
-    /// The latest time of this server as a master, until it has heard from another master.
+    /// The latest time of this server as a master, until a master greets it without a question.
     pub reign: Option<reign::Reign>,
     /// Whether this replica has said goodbye, and has had no link since.
     pub has_left: bool,

@@ -59,6 +59,7 @@ pub(crate) struct Pause {
     old_master_until: BootTime,
     /// The stream for whose master this server asks.
     question: Stream,
+    is_answered: bool,
     /// While this server has too few replicas to accept writes, they may still follow the old master.
     /// That one then grants locks for this long after they have left it.
     time_without_replicas: Option<Millis>,
@@ -127,7 +128,7 @@ impl Pause {
     }
 
     pub fn question(&self, now: BootTime) -> Option<Stream> {
-        (now < self.until).then_some(self.question)
+        (now < self.until && !self.is_answered).then_some(self.question)
     }
 
     pub fn awaits_replicas(&self) -> bool {
@@ -159,6 +160,7 @@ impl Pause {
             None if self.is_endless(now) => self.wait_for_old_master(now.after(MARGIN), settings),
             None => return false,
         }
+        self.is_answered = true;
         true
     }
 }

@@ -55,7 +55,7 @@ impl Watcher {
     /// Returns from whom a master that is not sure must hear.
     pub fn missed(self) -> &'static str {
         match self {
-            Self::Sentinels => "all its replicas, or half of its sentinels",
+            Self::Sentinels => "all its replicas, or most of its sentinels",
             Self::UnnamedSentinels => {
                 "all its replicas, because CLIENT LIST or CLUSTER NODES is renamed, or no sentinel \
                  may run CLIENT SETNAME"
@@ -183,11 +183,8 @@ impl Watch {
 
     /// Forgets a replica that has promised to grant nothing if it is promoted behind our back.
     pub fn on_goodbye(&mut self, address: Address) {
-        if self.replicas.remove(&address).is_none() {
-            return;
-        }
-        self.reporting.count = self.reporting.count.saturating_sub(1);
-        if self.replicas.is_empty() {
+        // `reporting` stays, so that this replica cannot return in place of a promoted one.
+        if self.replicas.remove(&address).is_some() && self.replicas.is_empty() {
             *self = Self::anew();
         }
     }
@@ -270,13 +267,14 @@ impl Watch {
     }
 
     fn hear_sentinels(&mut self, now: BootTime, links: &[Link], all: &[Sentinel], is_calm: bool) {
-        // An election needs more than half of the sentinels, so half of them rule it out.
-        let half = self.sentinels.count.div_ceil(2);
+        // An election needs most sentinels. Half of them would not rule it out, because the count
+        // lacks one that has been down for long.
+        let most = self.sentinels.count / 2 + 1;
         // A failover takes a replica away. While none is missing, new connections and new addresses
         // will do, as after SENTINEL RESET. They do not vouch, so no replica is dropped for them.
         if is_calm || self.count_present(links) >= self.reporting.count.max(1) {
             let silences = all.iter().map(|it| it.silence);
-            let evidence = self.of_all_sentinels.hear(now, silences, half, PATIENCE);
+            let evidence = self.of_all_sentinels.hear(now, silences, most, PATIENCE);
             self.be_sure(evidence, PATIENCE);
         }
         self.trusted_until = self.trusted_until.max(self.vouched_at.before(SPREAD));
@@ -285,7 +283,7 @@ impl Watch {
         let silences = all.iter().filter(is_old).map(|it| it.silence);
         // The sentinel that leads a failover switches last, after it has moved the other replicas.
         let is_deserted = self.replicas.len() > 1 && !links.iter().any(is_reporting);
-        let needed = if is_deserted { half.max(2) } else { half };
+        let needed = if is_deserted { most.max(2) } else { most };
         let evidence = self.of_witnesses.hear(now, silences, needed, PATIENCE);
         self.vouch(evidence, PATIENCE);
     }

@@ -1,7 +1,7 @@
 //! Single events, and how long they stop locks.
 
 use super::clients::commit;
-use super::group::{Group, TICK_MS};
+use super::group::{Group, Node, TICK_MS};
 use super::witnesses::Observers;
 use crate::support::client_id;
 use crate::support::request::{Action, Request};
@@ -256,6 +256,11 @@ fn a_replica_that_is_promoted_after_its_goodbye_waits_for_its_old_master() {
     group.promote(1, false);
     group.pass(10 * MINUTE);
     assert_eq!(group.cause(1), Some(Cause::OldMaster));
+    group.nodes.push(Node::default());
+    group.start(2, true);
+    group.follow(2, 1);
+    group.pass(MINUTE);
+    assert_eq!(group.cause(1), Some(Cause::OldMaster), "a new server is not the old master");
     group.start(0, false);
     group.follow(0, 1);
     assert!((32_000..33_000).contains(&group.stop_ms(1, MINUTE)));
@@ -271,4 +276,32 @@ fn a_master_with_a_damaged_peers_file_waits_for_a_replica() {
     let mut group = Group::new(1, Observers::sentinels(0), None);
     group.inform(0, SuccessionEvent::Start { peers: &Peers::damaged(), was_master: true });
     assert!((1_000..3_000).contains(&group.stop_ms(0, MINUTE)));
+}
+
+#[test]
+fn a_replica_that_returns_with_the_old_master_does_not_stand_in_for_the_promoted_one() {
+    let mut group = watched(2);
+    group.exit(2);
+    group.pass(1_000);
+    group.exit(0);
+    group.promote(1, false);
+    group.pass(MINUTE);
+    group.start(0, true);
+    group.start(2, false);
+    group.follow(2, 0);
+    group.observers.moves_replicas = false;
+    assert_eq!(group.stop_ms(0, 10_000), 10_000);
+}
+
+#[test]
+fn one_of_two_sentinels_does_not_vouch_because_a_third_may_return() {
+    let mut group = watched(2);
+    group.stop_sentinels(1);
+    group.pass(11 * MINUTE);
+    for node in &mut group.nodes[..2] {
+        node.is_cut_off = true;
+    }
+    group.observers.all[1].is_cut_off = true;
+    group.pass(6_000);
+    assert_eq!(group.cause(0), Some(Cause::Witnesses(Watcher::Sentinels)));
 }

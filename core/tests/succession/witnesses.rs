@@ -34,6 +34,8 @@ pub struct Observers {
     /// `None` for sentinels.
     pub node_timeout: Option<Millis>,
     pub all: Vec<Witness>,
+    /// Whether the witnesses make the other replicas follow a new master at once.
+    pub moves_replicas: bool,
     master: usize,
 }
 
@@ -63,6 +65,7 @@ impl Observers {
         Self {
             node_timeout: None,
             all: (0..count).map(|_| Witness::default()).collect(),
+            moves_replicas: true,
             master: 0,
         }
     }
@@ -113,7 +116,8 @@ impl Observers {
                 } else if connection.heard_ms + interval_ms <= ms {
                     connection.heard_ms = ms;
                 }
-                let is_due = !is_replaced || connection.opened_ms + DEMOTION_MS <= ms;
+                let is_due =
+                    !is_replaced && self.moves_replicas || connection.opened_ms + DEMOTION_MS <= ms;
                 if id != self.master && witness.master == self.master && self.master != 0 && is_due
                 {
                     orders.push((id, self.master));

@@ -68,9 +68,14 @@ fn a_replica_adopts_the_setting_unless_it_has_an_explicit_no() {
     let master = Server::with(&SETTINGS);
     let [missing, explicit] = [&[][..], &[OFF]].map(|lines| replica_of(&master, lines));
     until("the replica adopts it", || setting(&missing) == "yes");
-    assert!(missing.log().contains("is now on, because the master has it"));
+    assert!(missing.log().contains("is now on, as on the master"));
     catch_up(&mut master.client(), &mut explicit.client());
     assert_eq!(setting(&explicit), "no");
+
+    for value in ["no", "yes"] {
+        switch(&mut master.client(), value);
+        until("the replica follows", || setting(&missing) == value);
+    }
 
     switch(&mut missing.client(), "no");
     let _third = replica_of(&master, &[]);

@@ -1,8 +1,9 @@
 //! A promoted replica waits out what it may lack, unless the old master hands over.
 
 use super::{CAUSE, COUNTED, left_ms, pair, refusal, start_without_link};
-use crate::support::{Server, Waiter, catch_up, now, until};
+use crate::support::{Server, Waiter, catch_up, now, pass, replica_of, until};
 use std::fs;
+use std::time::Duration;
 
 #[test]
 fn a_waiter_gets_its_lock_when_the_pause_is_over() {
@@ -64,6 +65,24 @@ fn an_old_master_hands_over_after_its_exit_unless_its_successor_lacks_a_lease() 
         catch_up(&mut client, &mut master.client());
         assert_eq!(client.info(CAUSE), if lacks_lease { "promotion" } else { "none" });
     }
+}
+
+#[test]
+fn an_old_master_hands_over_although_it_first_reads_an_outdated_greeting() {
+    let (mut master, replica) = pair(&["save 3600 1"]);
+    let other = replica_of(&master, &[]);
+    master.client().acquired("k", "alice", 600_000);
+    master.stop();
+    let mut client = replica.client();
+    client.say("REPLICAOF NO ONE");
+    other.client().follow(replica.port());
+    client.wait_for(COUNTED, "1");
+    // The secret of a greeting lasts for ten seconds.
+    pass(Duration::from_secs(12));
+    master.start_once_with(&[&format!("replicaof 127.0.0.1 {}", replica.port())]);
+    client.wait_for(COUNTED, "2");
+    catch_up(&mut client, &mut master.client());
+    assert_eq!(client.info(CAUSE), "none");
 }
 
 #[test]
