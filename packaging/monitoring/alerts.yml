@@ -6,13 +6,65 @@ groups:
         expr: redis_script_values{key="redislock_stopped"} == 1
         annotations:
           summary: "{{ $labels.instance }} grants no locks after an internal error"
+      # redislock.lua lists the numbers of the causes. Those that this rule leaves out have their own alerts.
       - alert: RedisLockQuarantine
         expr: >
           redis_script_values{key="redislock_quarantine_left_ms"} > 0
-          unless ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 7
+          unless ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 2
+          unless ignoring (key) redis_script_values{key="redislock_quarantine_cause"} >= 7 <= 9
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} has granted no locks for five minutes: see redislock_quarantine_cause and redislock_doubt_reason in INFO"
+      # The usual pause after a failover ends within 39 seconds, and needs nobody.
+      - alert: RedisLockLongPause
+        expr: >
+          redis_script_values{key="redislock_quarantine_left_ms"} / 1000 > 0
+          and ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 2
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} grants no locks for another {{ $value | humanizeDuration }}, because it may lack leases of its old master"
+          description: If the old master is down, and no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
+      # A master also has this cause for some seconds after a start or a stall.
+      - alert: RedisLockNoWitnesses
+        expr: redis_script_values{key="redislock_quarantine_cause"} == 8
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} grants and extends no locks, because it may have been replaced"
+          description: >-
+            The stop lasts until it hears from all its replicas or half of the sentinels, or in a cluster from most masters.
+            If no other server is the master or can become it, run CONFIG SET redislock.allow-second-holder yes, and then no.
+      - alert: RedisLockOldMaster
+        expr: redis_script_values{key="redislock_quarantine_cause"} == 9
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} grants no locks, because it had left its old master, which may still grant them"
+          description: >-
+            The stop lasts until the old master follows this server, and for up to 30 seconds more.
+            If the old master is down for good, and no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
+      # A master drops a late replica within seconds, unless its witnesses are missing too.
+      - alert: RedisLockLateReplica
+        expr: >
+          redis_script_values{key="redislock_late_replicas"} > 0
+          unless ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 8
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} refuses commits, guarded writes and long leases, because a replica is late"
+          description: >-
+            The stop lasts until the replica catches up, or the witnesses vouch for this master.
+            If no other server is the master or can become it, run CONFIG SET redislock.allow-second-holder yes, and then no.
+      - alert: RedisLockUnnamedSentinels
+        expr: >
+          redis_script_values{key="redislock_watched_by"} == 3
+          unless on (instance) redis_instance_info{role="slave"}
+        for: 10m
+        annotations:
+          summary: "{{ $labels.instance }} cannot tell its sentinels from other clients, so it stops whenever a replica is missing"
+          description: Do not rename CLIENT, and give the sentinels' user +client|setname.
+      - alert: RedisLockMisconfigured
+        expr: redis_script_values{key="redislock_one_holder"} == 3
+        annotations:
+          summary: "{{ $labels.instance }} neither grants nor confirms locks, because a setting does not fit confirmed grants"
+          description: The stop lasts until you mend what redislock_one_holder in INFO names. redis-lock doctor prints the command.
       # The cause 7 is `crash`. This wait usually lasts half a minute, so the alert has no delay.
       - alert: RedisLockCrashWait
         expr: >
@@ -20,6 +72,7 @@ groups:
           and ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 7
         annotations:
           summary: "{{ $labels.instance }} grants no locks for {{ $value | humanizeDuration }}, because its machine has crashed, or its lease file was damaged"
+          description: If no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
       - alert: RedisLockNoLeaseFile
         expr: redis_script_values{key="redislock_lease_file"} == 0
         annotations:
@@ -37,7 +90,7 @@ groups:
         expr: redis_script_values{key="redislock_one_holder"} == 0
         for: 5m
         annotations:
-          summary: "Confirmed grants on {{ $labels.instance }} lack a replica, or cannot keep their promise: see redislock_one_holder in INFO"
+          summary: "Confirmed grants on {{ $labels.instance }} do not have two working replicas: see redislock_one_holder in INFO"
       - alert: RedisLockUnconfirmed
         expr: increase(redis_script_values{key="redislock_unconfirmed_replies"}[10m]) > 0
         for: 10m

@@ -83,6 +83,48 @@ tests:
           - exp_labels: {instance: long wait, key: redislock_quarantine_left_ms}
             exp_annotations:
               summary: long wait grants no locks for 3m 0s, because its machine has crashed, or its lease file was damaged
+              description: If no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
+  - name: failovers
+    interval: 1m
+    input_series:
+      # One scrape sees each of these.
+      - {series: 'redis_script_values{instance="usual pause", key="redislock_quarantine_left_ms"}', values: 0x4 39000 0x14}
+      - {series: 'redis_script_values{instance="usual pause", key="redislock_quarantine_cause"}', values: 0x4 2 0x14}
+      - {series: 'redis_script_values{instance="restarted replica", key="redislock_late_replicas"}', values: 0x4 1 0x14}
+      - {series: 'redis_script_values{instance="good", key="redislock_watched_by"}', values: 1x20}
+      # Each of these gets one alert.
+      - {series: 'redis_script_values{instance="long pause", key="redislock_quarantine_left_ms"}', values: 720000-60000x12 0x7}
+      - {series: 'redis_script_values{instance="long pause", key="redislock_quarantine_cause"}', values: 2x11 0x8}
+      - {series: 'redis_script_values{instance="cut off", key="redislock_quarantine_left_ms"}', values: 315360000000x11 0x8}
+      - {series: 'redis_script_values{instance="cut off", key="redislock_quarantine_cause"}', values: 8x11 0x8}
+      - {series: 'redis_script_values{instance="cut off", key="redislock_late_replicas"}', values: 1x11 0x8}
+      - {series: 'redis_script_values{instance="returned", key="redislock_quarantine_left_ms"}', values: 315360000000x11 0x8}
+      - {series: 'redis_script_values{instance="returned", key="redislock_quarantine_cause"}', values: 9x11 0x8}
+      - {series: 'redis_script_values{instance="late", key="redislock_late_replicas"}', values: 1x11 0x8}
+      - {series: 'redis_script_values{instance="late", key="redislock_quarantine_cause"}', values: 0x20}
+      - {series: 'redis_script_values{instance="renamed", key="redislock_watched_by"}', values: 3x11 1x8}
+      - {series: 'redis_script_values{instance="evicts", key="redislock_one_holder"}', values: 3x11 1x8}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RedisLockLateReplica", instance="late"}', value: 1}
+          - {labels: '{alertname="RedisLockLongPause", instance="long pause"}', value: 1}
+          - {labels: '{alertname="RedisLockMisconfigured", instance="evicts"}', value: 1}
+          - {labels: '{alertname="RedisLockNoWitnesses", instance="cut off"}', value: 1}
+          - {labels: '{alertname="RedisLockOldMaster", instance="returned"}', value: 1}
+          - {labels: '{alertname="RedisLockUnnamedSentinels", instance="renamed"}', value: 1}
+      - expr: ALERTS
+        eval_time: 12m
+        exp_samples: []
+    alert_rule_test:
+      - alertname: RedisLockLongPause
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {instance: long pause, key: redislock_quarantine_left_ms}
+            exp_annotations:
+              summary: long pause grants no locks for another 3m 0s, because it may lack leases of its old master
+              description: If the old master is down, and no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
   - name: waiters without a hand-over
     interval: 1m
     input_series:
