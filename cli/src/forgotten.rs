@@ -13,10 +13,6 @@ const OWNER_PREFIX: &[u8] = b"redislock:forgotten:";
 pub const EXPLANATION: &str = "a restart or an eviction has taken a hold, and the key stays closed \
                                until its owner releases it, or its lease ends";
 
-/// The advice that ends the wait after a crash, and frees all forgotten holds.
-pub const END_ALL: &str =
-    "if no client holds a lock, set redislock.allow-second-holder to yes and back to no";
-
 pub fn is_owner(owner: &[u8]) -> bool {
     owner.starts_with(OWNER_PREFIX)
 }

@@ -1,6 +1,7 @@
 """Reads the report of `redis-lock doctor`."""
 
 import json
+import re
 from typing import Any
 
 from servers import Server, eventually
@@ -35,6 +36,13 @@ def mend(site: Site, fault: str, arguments: str = "") -> None:
     site.server.call(*found[fault]["fix"].split())
     site.server.call("CONFIG", "REWRITE")
     assert faults(site, arguments) == {}
+
+
+def follow_advice(server: Server, fix: str) -> None:
+    """Runs the two commands with which a fix ends."""
+    [commands] = re.findall(r"run (CONFIG SET [\w. -]+), and then (CONFIG SET [\w. -]+)$", fix)
+    for command in commands:
+        server.call(*command.split())
 
 
 def use_three(site: Site, *settings: str) -> list[Server]:

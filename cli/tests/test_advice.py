@@ -53,8 +53,7 @@ def fragile(site: Site, request: pytest.FixtureRequest) -> Fragile:
 
 
 def test_the_fixes_of_doctor_for_the_aof(site: Site, fragile: Fragile) -> None:
-    fragile.server.call("LOCK.GUARD", "k", fragile.token, "SET", "data", "kept")
-    fragile.server.call(*faults(site)["WARN appendonly"]["fix"].split())
+    fragile.server.call("CONFIG", "SET", "appendonly", "yes")
     advice = faults(site)["WARN saved"]["fix"]
     fragile.await_aof()
     fragile.save(advice, "appendonly yes")

@@ -3,7 +3,8 @@
 from functools import partial
 
 import pytest
-from doctor_report import CONFIRMED, GOOD, faults, report, use_three
+from crashes import field
+from doctor_report import GOOD, faults, use_three
 from sales import LEASE_MS, sales, sell
 from servers import eventually, free_port
 from setups import succeeds, wait_for_link
@@ -14,15 +15,16 @@ WARNING = "WARN priority"
 
 @pytest.mark.parametrize("is_cured", [True, False])
 def test_a_crash_loses_a_commit_unless_the_priorities_are_equal(site: Site, is_cured: bool) -> None:
-    master = site.use(*CONFIRMED)
+    master = site.use(*GOOD)
     link = site.add_proxy()
-    behind = site.add_replica(*CONFIRMED, f"replicaof 127.0.0.1 {link.port}", "replica-priority 10")
-    ahead = site.add_replica(*CONFIRMED)
+    behind = site.add_replica(*GOOD, f"replicaof 127.0.0.1 {link.port}", "replica-priority 10")
+    ahead = site.add_replica(*GOOD)
     eventually("a grant", lambda: succeeds(master, "LOCK.ACQUIRE", "sale", "alice", LEASE_MS))
+    eventually("both replicas count", lambda: field(master, "counted_replicas") == 2)
     sell(master)
     eventually("both replicas have the commit", lambda: sales(behind) == sales(ahead) == (1, 1))
     place, command = faults(site)[WARNING]["fix"].split(": ")
-    assert place == "on each server of the group"
+    assert place == "on each server that may become the master"
     if is_cured:
         for server in master, behind, ahead:
             server.call(*command.split())
@@ -31,6 +33,7 @@ def test_a_crash_loses_a_commit_unless_the_priorities_are_equal(site: Site, is_c
 
     link.silent_after = b""
     link.cut(b"")
+    eventually("the master drops the replica", lambda: field(master, "counted_replicas") == 1)
     sell(master)
     site.use_sentinel(replicas=2)
     master.kill()
@@ -38,14 +41,10 @@ def test_a_crash_loses_a_commit_unless_the_priorities_are_equal(site: Site, is_c
     assert sales(new) == ((2, 2) if is_cured else (1, 1))
 
 
-@pytest.mark.parametrize(("position", "priority"), [(0, 10), (2, 0)])
-def test_each_priority_counts_from_the_first_commit(site: Site, position: int, priority: int) -> None:
+@pytest.mark.parametrize(("position", "priority"), [(0, 10), (2, 10), (0, 0), (2, 0)])
+def test_each_priority_counts_except_0(site: Site, position: int, priority: int) -> None:
     use_three(site, *GOOD)[position].call("CONFIG", "SET", "replica-priority", priority)
-    report(site)
-    assert WARNING not in faults(site), "the probes of doctor are no commits"
-    sell(site.server)
-    assert WARNING in faults(site)
-    site.shell("redis-lock doctor")
+    assert (WARNING in faults(site)) == (priority > 0)
 
 
 def test_a_cluster_ignores_priorities(site: Site) -> None:
@@ -57,13 +56,10 @@ def test_a_cluster_ignores_priorities(site: Site) -> None:
         replica.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus)
         eventually("they have met", partial(succeeds, replica, "CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID")))
         wait_for_link(replica)
-    eventually("a grant", lambda: succeeds(master, "LOCK.ACQUIRE", "k", "alice", LEASE_MS))
-    master.call("LOCK.COMMIT", "k", master.call("LOCK.FENCE", "k"), 2, "INCR", "{k}n")
     assert WARNING not in faults(site)
 
 
 def test_one_replica_leaves_no_choice(site: Site) -> None:
-    master = site.use(*GOOD)
+    site.use(*GOOD)
     site.add_replica(*GOOD, "replica-priority 10")
-    sell(master)
     assert WARNING not in faults(site)

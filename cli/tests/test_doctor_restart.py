@@ -4,20 +4,14 @@ import re
 
 import pytest
 from crashes import block_lease_file, crash, crash_machine, evict_all, field, forget, lease_file
-from doctor_report import CONFIRMED, GOOD, faults, mend, report
+from doctor_report import CONFIRMED, GOOD, faults, follow_advice, mend, report
 from sales import LEASE_MS, is_free
-from servers import ROOT, Server, eventually, free_port
+from servers import ROOT, eventually, free_port
 from site_under_test import Site, url
 from tiers import require
 
 WITHOUT_AOF = [*GOOD, "appendonly no"]
 OPT_OUT = "redislock.allow-second-holder yes"
-
-
-def switch_as_advised(server: Server, fix: str) -> None:
-    [(setting, *values)] = re.findall(r"set (\S+) to (\w+) and back to (\w+)$", fix)
-    for value in values:
-        server.call("CONFIG", "SET", setting, value)
 
 
 def test_a_server_with_only_the_module_is_told_of_no_second_holder(site: Site) -> None:
@@ -45,7 +39,7 @@ def test_forgotten_holds(site: Site, cause: str, cure: str) -> None:
         [command] = re.findall(r"run (redis-lock .*?);", fix)
         site.shell(command.replace("KEY", "k").replace("OWNER", "alice"))
     else:
-        switch_as_advised(server, fix)
+        follow_advice(server, fix)
     assert is_free(server, "k")
     assert faults(site) == {}
 
@@ -74,7 +68,7 @@ def test_the_wait_after_a_crash(site: Site, cause: str, setting: str) -> None:
     found = faults(site)
     assert found["FAIL grant"]["fix"] == "see the check quarantine"
     assert re.search(r"for up to \d.* \(cause: crash\)", found["WARN quarantine"]["text"])
-    switch_as_advised(server, found["WARN quarantine"]["fix"])
+    follow_advice(server, found["WARN quarantine"]["fix"])
     assert faults(site) == {}
     assert server.call("LOCK.ACQUIRE", "k", "bob", 1_000)
 
@@ -86,7 +80,7 @@ def test_a_long_quarantine_does_not_hide_the_wait_after_a_crash(site: Site) -> N
     server.call("CONFIG", "SET", "redislock.quarantine", "yes")
     found = faults(site)["FAIL quarantine"]
     assert "(cause: crash)" in found["text"]
-    switch_as_advised(server, found["fix"])
+    follow_advice(server, found["fix"])
     assert "FAIL grant" not in faults(site)
 
 
@@ -109,7 +103,7 @@ def test_the_wait_of_timed_quarantine(site: Site, cause: str) -> None:
         site.url = url(server)
     found = faults(site)["WARN quarantine"]
     assert f"(cause: {cause})" in found["text"]
-    switch_as_advised(server, found["fix"])
+    follow_advice(server, found["fix"])
     site.shell("redis-lock doctor --wait 20s")
 
 

@@ -5,16 +5,14 @@ from crashes import block_lease_file, crash, crash_machine, evict_all, field, fo
 from sales import LEASE_MS, is_free
 from servers import eventually
 from site_under_test import Site, url
-from test_failover_refusals import refusal
 from test_faults import Job
 from test_terminal import Terminal, terminal
 from test_top import start_top
-from watched_group import Group
+from watched_group import UNCONFIRMED, Group
 
 __all__ = ["terminal"]
 
 TAKEN = "a restart or an eviction has taken a hold"
-UNCONFIRMED = "redislock.confirm-grants no"
 with_and_without_key = pytest.mark.parametrize("has_key", [False, True])
 
 
@@ -162,20 +160,23 @@ def crash_master(group: Group, is_machine: bool) -> None:
     eventually("the sentinel knows the group", lambda: group.knows_all(group.sentinel))
 
 
-def test_failover_awaits_a_forgotten_hold_that_the_replicas_lack(site: Site) -> None:
+def test_failover_keeps_a_forgotten_hold(site: Site) -> None:
     group = Group(site, UNCONFIRMED)
     crash_master(group, is_machine=False)
-    assert "has 1 forgotten hold, and a replica has fewer" in refusal(group, 1)
-    # A request gives the hold a key, which the replicas get.
-    assert not is_free(group.old, "held")
-    site.shell("redis-lock failover")
-    assert not is_free(group.expect_new_master(), "held")
+    assert (field(group.old, "forgotten"), group.old.call("DBSIZE")) == (1, 0)
+    assert site.shell("redis-lock failover").stderr == ""
+    new = group.expect_new_master()
+    assert not is_free(new, "held")
+    assert is_free(new, "other")
 
 
-def test_failover_awaits_the_end_of_the_wait_after_a_crash(site: Site) -> None:
-    group = Group(site, UNCONFIRMED, lease_ms=60_000)
+def test_failover_keeps_the_wait_after_a_crash_and_says_so(site: Site) -> None:
+    group = Group(site, UNCONFIRMED)
     crash_master(group, is_machine=True)
-    assert "after a crash, and its replicas would not" in refusal(group, 1)
+    left_ms = group.old.client.info("redislock")["redislock_quarantine_left_ms"]
+    assert left_ms > 120_000
+    assert "no grants for up to" in site.shell("redis-lock failover").stderr
+    assert group.expect_new_master().client.info("redislock")["redislock_quarantine_left_ms"] > left_ms - 60_000
 
 
 def test_failover_fails_if_the_new_master_cannot_write_its_lease_file(site: Site) -> None:

@@ -16,6 +16,7 @@ from setups import has_recovered, is_master, succeeds
 from site_under_test import Site, url
 
 CONFIRMED = "redislock.confirm-grants yes"
+UNCONFIRMED = "redislock.confirm-grants no"
 # No lease expires during a test, so a lock that comes back blocks its key for good.
 LEASE_MS = 600_000
 BUSY_KEYS = 8

@@ -71,6 +71,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("delays", |facts, _| failover::cluster_delays(facts)),
     ("open-slots", |facts, _| group::open_slots(facts)),
     ("quarantine", wait::quarantine),
+    ("witnesses", |facts, _| wait::witnesses(facts)),
     ("tcp-keepalive", |facts, _| settings::keepalive(facts)),
     ("timeout", |facts, _| settings::timeout(facts)),
     ("maxclients", |facts, _| settings::maxclients(facts)),

@@ -2,8 +2,9 @@
 
 use super::facts::Facts;
 use super::finding::{Finding, IRRELEVANT, fail, pass, warn};
-use crate::forgotten::{END_ALL, amount};
+use crate::forgotten::amount;
 use crate::output::time;
+use crate::quarantine::END_ALL;
 
 const TWICE: &str = "a restart or an eviction can give a lock to two clients";
 
@@ -48,7 +49,7 @@ pub fn forgotten(facts: &Facts) -> Option<Finding> {
             ),
             format!(
                 "wait for the releases or the ends of the leases; if an owner has stopped, run \
-                 redis-lock release KEY OWNER; {END_ALL}"
+                 redis-lock release KEY OWNER; if no client holds a lock, {END_ALL}"
             ),
         ),
         _ => IRRELEVANT,

@@ -1,44 +1,104 @@
 //! Explains why a master waits, and what ends the wait.
 
 use super::facts::Facts;
-use super::finding::{Finding, Level, warn};
+use super::finding::{Finding, IRRELEVANT, Level, warn};
 use super::group::Group;
-use super::settings::{self, END_DOUBT};
+use super::settings;
 use crate::doubt::Doubt;
-use crate::forgotten::END_ALL;
 use crate::output::time;
+use crate::quarantine::{END_ALL, how_long};
 
-/// Settings that allow a wait of hours matter more than the present wait. But their fix does not
-/// shorten the wait after a crash.
+const END_DOUBT: &str =
+    "if no old lock can exist, set redislock.confirm-grants to no and back to yes";
+const IF_ONLY_MASTER: &str = "if no other server is the master or can become it";
+
+/// Settings that allow a wait of hours matter more than the present wait. But their fix shortens
+/// only the wait after a start.
 pub fn quarantine(facts: &Facts, group: &Group<'_>) -> Option<Finding> {
-    let has_crashed = facts.text("redislock_quarantine_cause").is_some_and(|it| it == "crash");
+    let has_started = facts.text("redislock_quarantine_cause").is_some_and(|it| it == "start");
+    let present = explain_doubt(facts, group).or_else(|| explain(facts));
     match settings::quarantine(facts) {
-        Some(finding) if finding.level == Level::Fail && has_crashed => {
-            Some(finding.and(explain_timed(facts)?))
+        Some(finding) if finding.level == Level::Fail => {
+            Some(finding.and(present.filter(|_| !has_started).unwrap_or(IRRELEVANT)))
         }
-        Some(finding) if finding.level == Level::Fail => Some(finding),
-        other => explain_doubt(facts, group).or_else(|| explain_timed(facts)).or(other),
+        other => present.or(other),
     }
 }
 
-/// Returns `None` unless the server waits for leases that it may have lost. Needs no CONFIG.
-fn explain_timed(facts: &Facts) -> Option<Finding> {
+/// Returns `None` unless the server is in quarantine. Needs no CONFIG.
+fn explain(facts: &Facts) -> Option<Finding> {
     let cause = facts.text("redislock_quarantine_cause")?;
-    let left = time(facts.number("redislock_quarantine_left_ms")?.cast_signed());
-    let text = format!("this server grants no locks for up to {left} (cause: {cause})");
+    let left_ms = facts.number("redislock_quarantine_left_ms").filter(|ms| *ms > 0)?;
+    let how_long = how_long(&cause, left_ms.cast_signed());
+    let text = format!("this server grants no locks {how_long} (cause: {cause})");
+    let because = |reason: &str, cure: String| warn(format!("{text}, because {reason}"), cure);
+    let wait = format!("wait; if no client holds a lock, {END_ALL}");
     Some(match cause.as_str() {
-        "crash" => warn(
-            format!("{text}, because its machine has crashed, or its lease file was damaged"),
-            format!("wait; {END_ALL}"),
+        "crash" => because("its machine has crashed, or its lease file was damaged", wait),
+        "start" => because("it has started without its lease file", wait),
+        "promotion" => because(
+            "it may lack leases of its old master",
+            format!("wait; if the old master is down, and no client holds a lock, {END_ALL}"),
         ),
-        "start" | "promotion" => warn(
-            text,
-            "wait; if no old lock can exist, set redislock.quarantine to no and back to yes",
+        "witnesses" => {
+            let others = match facts.text("redislock_watched_by")?.as_str() {
+                "cluster" => "most masters",
+                "unnamed-sentinels" => "all its replicas",
+                _ => "all its replicas, or half of the sentinels",
+            };
+            because(
+                "it may have been replaced",
+                format!("let {others} reach this server; {IF_ONLY_MASTER}, {END_ALL}"),
+            )
+        }
+        "old-master" => because(
+            "it had left that master, which may still grant locks",
+            format!(
+                "make the old master a replica of this server; if it is down for good, and no \
+                 client holds a lock, {END_ALL}"
+            ),
         ),
-        // This wait lasts two seconds, and comes back with the setting.
-        "stall" => warn(text, "wait"),
-        _ => return None,
+        "replicas" => warn(text, "remove all but two replicas"),
+        "doubt" | "notes" => warn(text, format!("connect both replicas, or wait; {END_DOUBT}")),
+        _ => warn(text, "wait"),
     })
+}
+
+/// Reports a replica that stops commits now, and sentinels that cannot end such a stop.
+pub fn witnesses(facts: &Facts) -> Option<Finding> {
+    facts.text("redislock_locks")?;
+    if !facts.is_master() || !facts.knows_failovers() {
+        return Some(IRRELEVANT);
+    }
+    let (waiting, stopped) = match facts.confirms()? {
+        true => ("commits and guarded writes", "commits and guarded writes"),
+        false => ("commits, guarded writes and long leases", "all locks"),
+    };
+    let counted = facts.number("redislock_counted_replicas")?;
+    let late = match facts.number("redislock_late_replicas")? {
+        0 => IRRELEVANT,
+        late => warn(
+            format!(
+                "{late} of {counted} replicas are late, so {waiting} stop until they catch up, or \
+                 until the witnesses vouch for this master, which usually takes seconds"
+            ),
+            format!("wait, or start the replicas and witnesses; {IF_ONLY_MASTER}, {END_ALL}"),
+        ),
+    };
+    let unnamed = match facts.text("redislock_watched_by")? == "unnamed-sentinels" {
+        true => warn(
+            format!(
+                "this master cannot tell its sentinels from other clients, so {stopped} stop \
+                 whenever a replica is missing, until it is back"
+            ),
+            format!(
+                "do not rename CLIENT, and give the sentinels' user +client|setname; to end such \
+                 a stop {IF_ONLY_MASTER}, {END_ALL}"
+            ),
+        ),
+        false => IRRELEVANT,
+    };
+    Some(late.and(unnamed))
 }
 
 /// Returns `None` if the server names no reason for a wait. Needs no CONFIG.

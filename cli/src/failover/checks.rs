@@ -178,11 +178,6 @@ fn check_servers(group: &mut Group, sentinels: &Sentinels) -> Result {
     if let Some(replica) = candidates.find(is_worse) {
         return Err(replica.failure("is above its maxmemory, so it would refuse writes"));
     }
-    let mut candidates = group.replicas.iter().filter(|it| sentinels.could_choose(it));
-    if let Some(problem) = candidates.find_map(|it| master.at_start.keeps_from(&it.at_start)) {
-        let risk = "so a failover can give a lock to two clients: see `redis-lock doctor`";
-        return Err(master.failure(&format!("{problem}, {risk}")));
-    }
     for member in group.members() {
         if let Some(problem) = member.at_start.unrecovered() {
             return Err(member.failure(&problem));

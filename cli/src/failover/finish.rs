@@ -18,6 +18,8 @@ use std::time::Duration;
 const REFUSAL_TIME: Duration = Duration::from_millis(50);
 /// How long the group has to recover. That is enough for a full synchronization of some gigabytes.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
+/// How long the new master has to hear from the old one, and from its witnesses.
+const HAND_OVER_TIME: Duration = Duration::from_secs(5);
 const RETRY_PERIOD: Duration = Duration::from_millis(20);
 
 /// Returns the length of the pause. A step that fails does not stop the later ones, because each of
@@ -51,7 +53,8 @@ pub fn finish(
     let outcome = new.and_then(|mut new| {
         steps.into_iter().collect::<Result>()?;
         check_writes(&group.master, &last_state?, &new)?;
-        await_recovery(group, sentinels, &mut new, &successor)
+        await_recovery(group, sentinels, &mut new, &successor)?;
+        await_hand_over(&mut new, out)
     });
     outcome.map_err(|it| {
         it.and(&format!("the sentinels name {}, so run doctor", name_of(&successor)))
@@ -98,6 +101,20 @@ fn await_recovery(
             outcome => return outcome,
         }
     }
+}
+
+/// A stop hook ends the old master next, which must first end the pause of the new one. A pause that
+/// it cannot end is no failure: it may be of an older version, or have had a wait of its own.
+fn await_hand_over(new: &mut Member, out: Output) -> Result {
+    let end = now() + HAND_OVER_TIME;
+    while let Some(standstill) = new.state()?.standstill() {
+        if now() >= end {
+            out.warn(&format!("{}: {standstill}", new.name()));
+            break;
+        }
+        thread::sleep(RETRY_PERIOD);
+    }
+    Ok(())
 }
 
 fn check_recovery(

@@ -3,9 +3,9 @@
 use super::Place;
 use super::link::Link;
 use crate::failure::{FAILED, Failure, Result};
-use crate::forgotten;
 use crate::output::time;
 use crate::server::{Server, explain, listed_replicas};
+use crate::show::standstill::Standstill;
 use redis_lock_client::redis::{Cmd, ConnectionInfo, FromRedisValue, InfoDict, cmd, pipe};
 use std::collections::HashMap;
 
@@ -164,18 +164,9 @@ impl State {
         limit > 0 && used > limit && self.text("maxmemory_policy") == "noeviction"
     }
 
-    /// Returns why `replica` would grant locks that this master keeps closed. A full
-    /// synchronization carries neither the wait after a crash nor forgotten holds without a key.
-    pub fn keeps_from(&self, replica: &Self) -> Option<String> {
-        let count = forgotten::in_info(&self.0);
-        if self.text("redislock_quarantine_cause") == "crash" {
-            let left = time(self.number("redislock_quarantine_left_ms"));
-            Some(format!("waits for up to {left} after a crash, and its replicas would not"))
-        } else if count > forgotten::in_info(&replica.0) {
-            Some(format!("has {}, and a replica has fewer", forgotten::amount(count)))
-        } else {
-            None
-        }
+    /// Returns why this master grants no locks, or `None` if it does.
+    pub fn standstill(&self) -> Option<String> {
+        Standstill::read(&self.0).text()
     }
 
     /// Returns the reason for which another server must not stop yet. A failover now could cost
