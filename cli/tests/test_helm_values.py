@@ -9,12 +9,14 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 import redis
+from crashes import field
 from load import repeating, writing
 from pasting import Outcome, Terminal, find_block
+from sales import sell
 from servers import MODULE, PATIENCE_S, ROOT, Server, eventually
 from setups import succeeds
 from site_under_test import Site
-from watched_group import BUSY_KEYS, LEASE_MS, BusyKey, call
+from watched_group import BUSY_KEYS, LEASE_MS, UNCONFIRMED, BusyKey, call
 
 CHARTS = ["bitnami", "valkey"]
 CHANGE_PASSWORD = find_block("docs/KUBERNETES.md", "ACL SAVE")
@@ -149,6 +151,16 @@ class ReleaseWithSecret(Release):
         return terminal.paste(self.localize(block), failing)
 
 
+class UnconfirmedRelease(Release):
+    """Our values, with confirmed grants switched off."""
+
+    def __init__(self, site: Site, chart: str) -> None:
+        super().__init__(site, chart, [*server_lines(chart), UNCONFIRMED])
+
+    def launch(self, pod: Server, *more_lines: str) -> None:
+        super().launch(pod, UNCONFIRMED, *more_lines)
+
+
 @contextmanager
 def locking(release: Release) -> Iterator[None]:
     """Keeps keys busy, and lets Bob try for Alice's lock. Checks that no key is blocked, and that Alice holds on."""
@@ -184,6 +196,22 @@ def test_an_update_blocks_no_key_and_costs_no_holder(site: Site, chart: str) -> 
     release = Release(site, chart, server_lines(chart))
     with locking(release):
         release.update()
+
+
+@pytest.mark.parametrize("chart", CHARTS)
+def test_without_confirmed_grants_an_update_pauses_only_until_the_masters_pod_is_back(site: Site, chart: str) -> None:
+    release = UnconfirmedRelease(site, chart)
+    with locking(release):
+        release.update()
+        eventually("the pause ends", lambda: field(release.master, "quarantine_cause") == "none", 10)
+
+
+@pytest.mark.parametrize("chart", CHARTS)
+def test_our_values_accept_commits_and_guarded_writes(site: Site, chart: str) -> None:
+    release = Release(site, chart, server_lines(chart))
+    release.await_grant("sale")
+    sell(release.master)
+    assert release.master.call("LOCK.GUARD", "sale", release.master.call("LOCK.FENCE", "sale"), "INCR", "sold") == 2
 
 
 @pytest.mark.parametrize("chart", CHARTS)

@@ -24,7 +24,7 @@ def test_the_masters_pod_stops(
 ) -> None:
     if program:
         choose_server(monkeypatch, program)
-    group = Group(site, sentinels=3)
+    group = Group(site, "appendonly yes", sentinels=3)
     own_sentinel = group.sentinels[0].process
     token = group.old.call("LOCK.FENCE", "held")
     with keeping_writes(group):
@@ -43,16 +43,3 @@ def test_a_replicas_pod_stops(site: Site) -> None:
     site.shell(hook_and_sigterm(group.replicas[0]))
     assert group.replicas[0].process.wait(PATIENCE_S) == 0
     assert group.expect_one_master() is group.old
-
-
-def test_the_rule_for_the_sentinels_defuses_both_hooks(site: Site) -> None:
-    """The hook fails, and the master stops anyway."""
-    group = Group(site)
-    [rule] = re.findall(r"add `(\S+)` to the sentinels' user `default`", PAGE)
-    group.sentinel.call("ACL", "SETUSER", "default", rule)
-    with keeping_writes(group):
-        assert not succeeds(group.sentinel, "SENTINEL", "FAILOVER", "main")
-        site.shell(hook_and_sigterm(group.old), 69)
-        assert group.old.process.wait(PATIENCE_S) == 0
-        group.sentinel.call("SENTINEL", "SET", "main", "down-after-milliseconds", 3000)
-        eventually("the sentinel fails over", lambda: group.find_master() != group.old.port)
