@@ -18,13 +18,14 @@ pub fn how_long(cause: &str, left_ms: i64) -> String {
 
 /// Returns whether a server with this verdict neither grants nor confirms until somebody mends it.
 pub fn is_misconfigured(verdict: &str) -> bool {
-    const OTHERS: [&str; 8] = [
+    const OTHERS: [&str; 9] = [
         "ok",
         "off",
         "no replica",
         "only one replica",
         "more than two replicas",
         "a replica does not answer",
+        "a replica does not confirm",
         "answers do not reach the master",
         "tls-cluster could not be set back",
     ];

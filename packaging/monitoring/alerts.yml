@@ -59,9 +59,11 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} cannot tell its sentinels from other clients, so it stops whenever a replica is missing"
-          description: Do not rename CLIENT, and give the sentinels' user +client|setname.
+          description: Do not rename CLIENT or CLUSTER, and give the sentinels' user +client|setname.
+      # For some seconds after a failover, the old master can still have a replica.
       - alert: RedisLockMisconfigured
         expr: redis_script_values{key="redislock_one_holder"} == 3
+        for: 30s
         annotations:
           summary: "{{ $labels.instance }} neither grants nor confirms locks, because a setting does not fit confirmed grants"
           description: The stop lasts until you mend what redislock_one_holder in INFO names. redis-lock doctor prints the command.

@@ -92,8 +92,8 @@ pub fn witnesses(facts: &Facts) -> Option<Finding> {
                  whenever a replica is missing, until it is back"
             ),
             format!(
-                "do not rename CLIENT, and give the sentinels' user +client|setname; to end such \
-                 a stop {IF_ONLY_MASTER}, {END_ALL}"
+                "do not rename CLIENT or CLUSTER, and give the sentinels' user +client|setname; to \
+                 end such a stop {IF_ONLY_MASTER}, {END_ALL}"
             ),
         ),
         false => IRRELEVANT,
