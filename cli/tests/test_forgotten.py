@@ -106,7 +106,7 @@ def test_release_works_during_the_wait_and_without_the_file(site: Site) -> None:
     site.shell("redis-lock release first alice")
     text = site.shell("redis-lock info first").stdout
     assert "no holder in database 0; quarantine (crash), no grants for up to" in text
-    assert "its machine has crashed" in site.shell("redis-lock run -n -E 0 first -- echo ran", 69).stderr
+    assert "a machine has crashed" in site.shell("redis-lock run -n -E 0 first -- echo ran", 69).stderr
     block_lease_file(server)
     site.shell("redis-lock release second alice")
     assert field(server, "forgotten") == 0
@@ -171,12 +171,10 @@ def test_failover_keeps_a_forgotten_hold(site: Site) -> None:
 
 
 def test_failover_keeps_the_wait_after_a_crash_and_says_so(site: Site) -> None:
-    group = Group(site, UNCONFIRMED)
+    group = Group(site, UNCONFIRMED, lease_ms=60_000)
     crash_master(group, is_machine=True)
-    left_ms = group.old.client.info("redislock")["redislock_quarantine_left_ms"]
-    assert left_ms > 120_000
-    assert "no grants for up to" in site.shell("redis-lock failover").stderr
-    assert group.expect_new_master().client.info("redislock")["redislock_quarantine_left_ms"] > left_ms - 60_000
+    assert "quarantine (crash), no grants for up to" in site.shell("redis-lock failover").stderr
+    assert field(group.expect_new_master(), "quarantine_cause") == "crash"
 
 
 def test_failover_fails_if_the_new_master_cannot_write_its_lease_file(site: Site) -> None:

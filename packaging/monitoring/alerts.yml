@@ -73,7 +73,7 @@ groups:
           redis_script_values{key="redislock_quarantine_left_ms"} / 1000 > 0
           and ignoring (key) redis_script_values{key="redislock_quarantine_cause"} == 7
         annotations:
-          summary: "{{ $labels.instance }} grants no locks for {{ $value | humanizeDuration }}, because its machine has crashed, or its lease file was damaged"
+          summary: "{{ $labels.instance }} grants no locks for {{ $value | humanizeDuration }}, because a machine has crashed, or a lease file was damaged"
           description: If no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
       - alert: RedisLockNoLeaseFile
         expr: redis_script_values{key="redislock_lease_file"} == 0

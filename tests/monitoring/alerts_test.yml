@@ -82,7 +82,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: long wait, key: redislock_quarantine_left_ms}
             exp_annotations:
-              summary: long wait grants no locks for 3m 0s, because its machine has crashed, or its lease file was damaged
+              summary: long wait grants no locks for 3m 0s, because a machine has crashed, or a lease file was damaged
               description: If no client holds a lock, run CONFIG SET redislock.allow-second-holder yes, and then no.
   - name: failovers
     interval: 1m

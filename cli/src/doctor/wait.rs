@@ -34,7 +34,7 @@ fn explain(facts: &Facts) -> Option<Finding> {
     let because = |reason: &str, cure: String| warn(format!("{text}, because {reason}"), cure);
     let wait = format!("wait; if no client holds a lock, {END_ALL}");
     Some(match cause.as_str() {
-        "crash" => because("its machine has crashed, or its lease file was damaged", wait),
+        "crash" => because("a machine has crashed, or a lease file was damaged", wait),
         "start" => because("it has started without its lease file", wait),
         "promotion" => because(
             "it may lack leases of its old master",
