@@ -14,9 +14,10 @@ CONFIRMED = [*GOOD, "appendonly no", "redislock.confirm-grants yes", "redislock.
 
 
 def report(site: Site, arguments: str = "") -> list[Any]:
-    *lines, status = site.shell(f"redis-lock --json doctor {arguments}; echo $?").stdout.splitlines()
+    done = site.shell(f"redis-lock --json doctor {arguments}; echo $?")
+    *lines, status = done.stdout.splitlines()
     findings = [json.loads(line) for line in lines]
-    assert int(status) == any(it["level"] == "FAIL" for it in findings)
+    assert int(status) == any(it["level"] == "FAIL" for it in findings), done.stderr
     return findings
 
 

@@ -15,7 +15,7 @@ PERIOD = "repl-ping-replica-period"
 @pytest.mark.parametrize("files", ["appendonly yes", "save 3600 1"])
 def test_a_replica_that_lacks_a_committed_command(site: Site, files: str) -> None:
     settings = [*CONFIRMED, files, "stop-writes-on-bgsave-error no"]
-    master = site.use(*settings)
+    master = site.use(*settings, "appendonly yes")
     site.add_replica(*settings)
     replica = site.add_replica(*settings, 'rename-command INCR ""')
     eventually("nothing is wrong", lambda: faults(site) == {})
@@ -41,7 +41,7 @@ def test_a_replica_that_lacks_a_committed_command(site: Site, files: str) -> Non
     assert replica.start()
     eventually("the link is up", lambda: replica.client.info()["master_link_status"] == "up")
     assert sales(replica) == (1, 1)
-    eventually("it is mended", lambda: set(faults(site)) <= {"WARN appendonly"})
+    eventually("it is mended", lambda: faults(site) == {})
     assert master.call("LOCK.ACQUIRE", "sale", "bob", LEASE_MS) is None
 
 

@@ -4,6 +4,7 @@ import re
 import shutil
 
 import pytest
+from crashes import field
 from pasting import Outcome, Terminal, find_block
 from sales import is_free, sales, sell
 from servers import ROOT, eventually
@@ -267,7 +268,9 @@ def test_after_a_crash_of_all_pods_bitnamis_pod_0_erases_the_commits_that_it_lac
     first, *others = release.pods
     site.shell("redis-lock failover")
     with cut_off(first):
-        sell(await_successor(others))
+        master = await_successor(others)
+        eventually("the master drops the replica", lambda: field(master, "counted_replicas") == 1)
+        sell(master)
         for pod in others:
             pod.kill()
     first.kill()

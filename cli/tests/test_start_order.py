@@ -132,7 +132,7 @@ def test_a_master_that_stops_first_gives_all_commits_to_a_slow_replica(site: Sit
     slow.freeze()
     # The commit stays in the master's memory, behind a value that no socket has room for.
     group.old.call("SET", "large", "x" * 30_000_000)
-    sell(group.old)
+    group.old.call("LOCK.COMMIT", "sale", group.old.call("LOCK.FENCE", "sale"), "REPLICAS", 0, *SALE)
     group.old.process.terminate()
     eventually("the master waits", lambda: "Waiting for replicas" in (group.old.folder / "log").read_text())
     slow.thaw()
