@@ -47,7 +47,7 @@ def test_each_priority_counts_except_0(site: Site, position: int, priority: int)
     assert (WARNING in faults(site)) == (priority > 0)
 
 
-def test_a_cluster_ignores_priorities(site: Site) -> None:
+def test_a_cluster_ignores_priorities_but_needs_a_short_timeout(site: Site) -> None:
     bus = free_port()
     master = site.use("cluster-enabled yes", f"cluster-port {bus}")
     master.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
@@ -56,7 +56,9 @@ def test_a_cluster_ignores_priorities(site: Site) -> None:
         replica.call("CLUSTER", "MEET", "127.0.0.1", master.port, bus)
         eventually("they have met", partial(succeeds, replica, "CLUSTER", "REPLICATE", master.call("CLUSTER", "MYID")))
         wait_for_link(replica)
-    assert WARNING not in faults(site)
+    found = faults(site)
+    assert WARNING not in found
+    assert "cluster-node-timeout" in found["WARN delays"]["fix"]
 
 
 def test_one_replica_leaves_no_choice(site: Site) -> None:
