@@ -18,7 +18,7 @@ PAGES = sorted(str(path.relative_to(ROOT)) for pattern in PATTERNS for path in R
 # Add a block here when a test makes its steps fail.
 TESTED = {
     *(install.FROM_SOURCE, install.FROM_PACKAGE, install.FROM_RELEASE, install.ENABLE_AOF, install.REPLACE_MODULE),
-    *(failover.HAND_OVER, failover.PROMOTE, failover.END_DOUBT, failover.SENTINEL_PASSWORD),
+    *(failover.HAND_OVER, failover.PROMOTE, failover.END_DOUBT, failover.END_STOP, failover.SENTINEL_PASSWORD),
     *(RETIRE, WAIT, CLUSTER_FAILOVER, SLOW_SENTINEL, STOP, SENTINEL_FAILOVER, EDIT, START),
     RESTORE,
     find_block("docs/OPERATIONS.md", "in_volume"),  # tests/image/volumes runs it.

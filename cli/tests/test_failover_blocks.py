@@ -1,6 +1,7 @@
 """The blocks of docs/FAILOVER.md that change a role, a password or a setting by hand. Each step can fail."""
 
 import pytest
+from crashes import field
 from failover_page import PageGroup
 from pages import PASSWORD, script
 from pasting import HURRY, Outcome, Terminal
@@ -10,6 +11,7 @@ from site_under_test import Site
 HAND_OVER = script("FAILOVER TO")
 PROMOTE = script("REPLICAOF NO ONE")
 END_DOUBT = script("confirm-grants no")
+END_STOP = script("allow-second-holder yes")
 SENTINEL_PASSWORD = script("user default")
 
 
@@ -111,6 +113,18 @@ def test_the_commands_that_end_a_doubt(site: Site, step: str) -> None:
     paste(group, END_DOUBT).expect_success()
     assert master.client.info("redislock")["redislock_quarantine_left_ms"] == 0
     assert master.client.config_get("redislock.confirm-grants") == {"redislock.confirm-grants": "yes"}
+
+
+@pytest.mark.parametrize("step", ["", "allow-second-holder yes", "allow-second-holder no"])
+def test_the_commands_that_end_a_stop(site: Site, step: str) -> None:
+    replica = site.add_replica()
+    site.server.kill()
+    replica.call("REPLICAOF", "NO", "ONE")
+    assert field(replica, "quarantine_cause") == "promotion"
+    if step:
+        Terminal(site, replica).paste(END_STOP, step).expect_stop_at(step)
+    assert Terminal(site, replica).paste(END_STOP).expect_success().split() == ["OK", "OK"]
+    assert (field(replica, "quarantine_cause"), field(replica, "lease_file")) == ("none", "on")
 
 
 def test_the_password_of_a_sentinel_creates_no_file_in_a_wrong_folder(site: Site) -> None:
