@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} grants and extends no locks, because it may have been replaced"
           description: >-
-            The stop lasts until it hears from all its replicas or half of the sentinels, or in a cluster from most masters.
+            The stop lasts until it hears from all its replicas or most sentinels, or in a cluster from most masters.
             If no other server is the master or can become it, run CONFIG SET redislock.allow-second-holder yes, and then no.
       - alert: RedisLockOldMaster
         expr: redis_script_values{key="redislock_quarantine_cause"} == 9

@@ -44,7 +44,7 @@ fn explain(facts: &Facts) -> Option<Finding> {
             let others = match facts.text("redislock_watched_by")?.as_str() {
                 "cluster" => "most masters",
                 "unnamed-sentinels" => "all its replicas",
-                _ => "all its replicas, or half of the sentinels",
+                _ => "all its replicas, or most sentinels",
             };
             because(
                 "it may have been replaced",
