@@ -68,7 +68,10 @@ impl Engine {
             }
             SuccessionEvent::Remark(remark) if is_master => self.hear(now.boot, remark),
             SuccessionEvent::StepDown(stream) if is_master => self.end_reign(now.boot, stream),
-            SuccessionEvent::Linked => succession.has_left = false,
+            SuccessionEvent::Linked => {
+                succession.has_left = false;
+                succession.told_reign = None;
+            }
             SuccessionEvent::Notice(notice) if !is_master => self.take_notice(now.boot, notice),
             SuccessionEvent::Leave => succession.has_left = true,
             _ => {}
@@ -110,13 +113,7 @@ impl Engine {
                 let succession = &mut self.role.succession;
                 succession.master_crash_until = Some(now.after(crash_wait));
                 self.locks.drop_keyless(|_| true);
-                // A greeting from the backlog can be too old for an answer, so one answer is not
-                // enough. A master that asks no more may grant locks that the reign does not know.
-                succession.reign.take_if(|_| question.is_none());
-                if let Some((reign, question)) = succession.reign.zip(question) {
-                    let remark = Remark::Testimony(reign.testify(now, question));
-                    self.out.effects.push(Effect::Answer(remark.encode().into()));
-                }
+                self.answer(now, question);
             }
             Notice::Forgotten(_) if self.settings.allow_second_holder => {}
             Notice::Forgotten(ref page) => {
@@ -128,6 +125,22 @@ impl Engine {
                     .copy_forgotten(page.iter().copied().filter_map(Entry::decode).map(absolute));
             }
         }
+    }
+
+    fn answer(&mut self, now: BootTime, question: Option<Stream>) {
+        let succession = &mut self.role.succession;
+        let Some((reign, question)) = succession.told_reign.or(succession.reign).zip(question)
+        else {
+            // A master that asks no more may grant locks that the reign does not know.
+            (succession.reign, succession.told_reign) = (None, None);
+            return;
+        };
+        // So may one that has the answer. But a greeting from the backlog can be too old for an
+        // answer, so this link may need another one.
+        succession.told_reign = Some(reign);
+        succession.reign = Some(Reign::default());
+        let remark = Remark::Testimony(reign.testify(now, question));
+        self.out.effects.push(Effect::Answer(remark.encode().into()));
     }
 
     fn hear(&mut self, now: BootTime, remark: Remark) {

@@ -26,6 +26,8 @@ pub(crate) struct Succession {
     pub sent: reign::Sent,
     /// The latest time of this server as a master, until a master greets it without a question.
     pub reign: Option<reign::Reign>,
+    /// The reign as this replica has told it on its present link. Later masters hear the default.
+    pub told_reign: Option<reign::Reign>,
     /// Whether this replica has said goodbye, and has had no link since.
     pub has_left: bool,
     /// On a replica, the end of its master's wait after a crash.

@@ -272,7 +272,8 @@ impl Watch {
         let most = self.sentinels.count / 2 + 1;
         // A failover takes a replica away. While none is missing, new connections and new addresses
         // will do, as after SENTINEL RESET. They do not vouch, so no replica is dropped for them.
-        if is_calm || self.count_present(links) >= self.reporting.count.max(1) {
+        let expected = self.reporting.count.min(self.replicas.len()).max(1);
+        if is_calm || self.count_present(links) >= expected {
             let silences = all.iter().map(|it| it.silence);
             let evidence = self.of_all_sentinels.hear(now, silences, most, PATIENCE);
             self.be_sure(evidence, PATIENCE);

@@ -305,3 +305,31 @@ fn one_of_two_sentinels_does_not_vouch_because_a_third_may_return() {
     group.pass(6_000);
     assert_eq!(group.cause(0), Some(Cause::Witnesses(Watcher::Sentinels)));
 }
+
+#[test]
+fn an_old_master_does_not_hand_over_to_a_second_successor() {
+    let mut group = settled(2, Observers::sentinels(0));
+    group.promote(1, false);
+    group.follow(0, 1);
+    while group.cause(1).is_some() {
+        group.tick();
+    }
+    assert!(matches!(group.acquire(1, "seat", 30_000, None), Reply::Token(_)));
+    group.crash(1);
+    group.promote(2, false);
+    group.follow(0, 2);
+    assert_eq!(group.stop_ms(2, MINUTE), 39_000);
+}
+
+#[test]
+fn a_master_restarts_without_waiting_for_a_replica_that_has_said_goodbye() {
+    let mut group = watched(2);
+    group.exit(2);
+    group.pass(1_000);
+    group.exit(0);
+    group.start(0, true);
+    // The replica comes online only after a long synchronization.
+    group.follow(1, 0);
+    group.nodes[1].delay_ms = MINUTE;
+    assert!(group.stop_ms(0, MINUTE) < 3_000);
+}
