@@ -69,9 +69,14 @@ impl Campaign {
 
     /// Chooses a random fault, and records it for the output of the test.
     pub fn choose<F: Copy + std::fmt::Debug>(&mut self, faults: &[F]) -> F {
-        let fault = faults[self.random.usize(..faults.len())];
+        let fault = self.pick(faults);
         self.record(fault);
         fault
+    }
+
+    /// Returns a random item.
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.random.usize(..items.len())]
     }
 
     /// Records a fault for the output of the test.

@@ -186,10 +186,7 @@ fn slots_move_while_locks_are_held() {
 #[test]
 fn with_quarantine_no_cluster_failover_gives_a_lock_to_two_clients() {
     use Fault::*;
-    let cluster = Cluster::start(
-        1,
-        &["min-replicas-max-lag 2", "redislock.quarantine yes", "redislock.max-ttl-ms 400"],
-    );
+    let cluster = Cluster::start(1, &["redislock.quarantine yes", "redislock.max-ttl-ms 400"]);
     let faults = [PlannedFailover, Takeover, MasterDies, MasterStops, MoveSlot, MoveWholeSlot];
     run(cluster, 3, &faults, Takeover, &Rule::OF_FAILOVERS);
 }

@@ -6,7 +6,7 @@ use crate::clients::{Clients, USUAL};
 use crate::history::Rule;
 use crate::support::grant::{Grant, time};
 use crate::support::{Client, Config, Group, catch_up, eventually, pass};
-use crate::target::{KEY, LONG_TTL, QUARANTINE, Target, allow_long_ttl, cut_off};
+use crate::target::{KEY, LONG_TTL, OPT_OUT, QUARANTINE, Target, allow_long_ttl, cut_off};
 use redis::{Value, from_redis_value};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -121,10 +121,11 @@ fn with_quarantine_no_failover_gives_a_lock_to_two_clients() {
 
 /// Shows that quarantine is necessary: without it, a failover can give one lock to two clients.
 #[test]
-fn without_quarantine_two_masters_grant_the_same_lock_with_different_tokens() {
+fn with_the_opt_out_two_masters_grant_the_same_lock_with_different_tokens() {
     use Fault::*;
     let mut campaign = Campaign::start(8);
-    let mut failovers = Failovers::start(&["appendonly yes", "redislock.replicate-queue yes"]);
+    let mut failovers =
+        Failovers::start(&["appendonly yes", "redislock.replicate-queue yes", OPT_OUT]);
     let clients = Clients::start(&failovers.group.ports(), USUAL, campaign.random.u64(..));
     while campaign.next_trial() {
         clients.await_grants();

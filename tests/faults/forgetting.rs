@@ -9,7 +9,7 @@ use crate::clients::{Clients, Habits, USUAL};
 use crate::history::Rule;
 use crate::support::grant::{Grant, lock};
 use crate::support::{Server, pass, until};
-use crate::target::{KEY, LONG_TTL, Target};
+use crate::target::{KEY, LONG_TTL, OPT_OUT, Target};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -17,8 +17,6 @@ use std::path::PathBuf;
 /// Most locks are held at any time, and many holds outlast a restart.
 const HABITS: Habits =
     Habits { clients: 12, keys: 6, ttl_ms: 1_000, max_hold_ms: 400, long_holds: 2, ..USUAL };
-
-const OPT_OUT: &str = "redislock.allow-second-holder yes";
 
 /// A flood has this much memory. Its values grow until one alone needs more.
 const FLOOD_BYTES: u64 = 256 << 10;

@@ -10,6 +10,7 @@ mod clients;
 mod clock;
 mod cluster;
 mod confirmed;
+mod defaults;
 mod failover;
 mod forgetting;
 mod history;

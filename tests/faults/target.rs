@@ -16,6 +16,12 @@ pub const LONG_TTL: Duration = Duration::from_secs(3_600);
 /// The setting that allows [`LONG_TTL`].
 pub const LONG_MAX_TTL: &str = "redislock.max-ttl-ms 3600000";
 
+/// The longest lease that waits for no replica by default.
+pub const USUAL_TTL: Duration = Duration::from_secs(30);
+
+/// The setting of a control.
+pub const OPT_OUT: &str = "redislock.allow-second-holder yes";
+
 /// The error of a server that waits for leases which it may have missed.
 pub const QUARANTINE: &str = "QUARANTINE";
 

@@ -1,8 +1,6 @@
-//! A cluster of three shards, each with a master and two replicas.
+//! A cluster of three shards, each with a master and its replicas.
 
-use super::{
-    Deployment, Fault, Hosts, Setup, expect_one_holder, expect_two_holders, network, pass_outage,
-};
+use super::{Deployment, Fault, Hosts, Setup, expect_one_holder, network, pass_outage};
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits};
 use crate::cluster::{FAILOVER_TIMEOUT, await_health, is_master};
@@ -17,29 +15,31 @@ use std::time::Duration;
 
 const SHARDS: usize = 3;
 
-/// An election takes about three seconds. Shorter leases would have expired before it ends.
-const SETTINGS: [&str; 4] = [
-    "cluster-enabled yes",
-    "cluster-node-timeout 2000",
-    "cluster-allow-replica-migration no",
-    "redislock.max-ttl-ms 6000",
-];
+const SETTINGS: [&str; 2] = ["cluster-enabled yes", "cluster-node-timeout 2000"];
 
-pub(super) struct Cluster {
-    pub(super) hosts: Hosts,
+/// An election takes about three seconds. Shorter leases would have expired before it ends.
+pub const MAX_TTL: &str = "redislock.max-ttl-ms 6000";
+
+pub struct Cluster {
+    pub hosts: Hosts,
+    replicas_each: usize,
 }
 
 impl Cluster {
-    pub(super) fn start(setup: Setup) -> Self {
-        let hosts = Hosts::start(3 * SHARDS, setup, &SETTINGS);
-        form(&hosts.servers, Layout { masters: SHARDS, replicas_each: 2 });
-        let cluster = Self { hosts };
+    pub fn start(setup: Setup, replicas_each: usize, settings: &[&str]) -> Self {
+        let mut settings = [&SETTINGS, settings].concat();
+        if setup.confirms_grants() {
+            settings.push("cluster-allow-replica-migration no");
+        }
+        let hosts = Hosts::start((1 + replicas_each) * SHARDS, setup, &settings);
+        form(&hosts.servers, Layout { masters: SHARDS, replicas_each });
+        let cluster = Self { hosts, replicas_each };
         cluster.await_health();
         cluster
     }
 
     /// Returns the slots and the master of each shard.
-    pub(super) fn shards(&self) -> Vec<(RangeInclusive<u32>, usize)> {
+    pub fn shards(&self) -> Vec<(RangeInclusive<u32>, usize)> {
         let slots = slots_by_port(&mut self.hosts.servers[0].client());
         let host = |port| self.hosts.gates.iter().position(|gate| gate.port() == port);
         let shard = |(first, last, port)| (first..=last, host(port).expect("one of ours"));
@@ -48,9 +48,9 @@ impl Cluster {
 
     /// Restarts servers that no longer reply. Redis 8.8 can loop forever in `clusterNodeGetMaster`
     /// when an old master returns.
-    pub(super) fn restart_stuck(&mut self) {
+    pub fn restart_stuck(&mut self) {
         pass(Duration::from_secs(1));
-        for host in 0..3 * SHARDS {
+        for host in 0..self.hosts.servers.len() {
             let port = self.hosts.servers[host].port();
             if within(Duration::from_secs(10), || network::is_master(port).ok()).is_none() {
                 println!("  the server on port {port} is stuck");
@@ -60,12 +60,15 @@ impl Cluster {
         }
     }
 
-    pub(super) fn await_health(&self) {
+    pub fn await_health(&self) {
         await_health(&self.hosts.servers);
-        eventually("each master has two replicas", || {
-            (0..3 * SHARDS).for_each(|host| self.move_up(host));
+        eventually("each master has its replicas", || {
+            (0..self.hosts.servers.len()).for_each(|host| self.move_up(host));
             let masters = self.shards().into_iter().map(|it| it.1);
-            masters.into_iter().all(|master| self.hosts.has_replicas(master, 2)).then_some(())
+            masters
+                .into_iter()
+                .all(|master| self.hosts.has_replicas(master, self.replicas_each))
+                .then_some(())
         });
     }
 
@@ -83,28 +86,29 @@ impl Cluster {
         }
     }
 
-    pub(super) fn replicas_of(&self, master: usize) -> [usize; 2] {
+    pub fn replicas_of(&self, master: usize) -> Vec<usize> {
         let port = self.hosts.gates[master].port().to_string();
         let follows = |&host: &usize| {
             let mut client = self.hosts.servers[host].client();
             client.info("role") == "slave" && client.info("master_port") == port
         };
-        let replicas: Vec<usize> = (0..3 * SHARDS).filter(follows).collect();
-        replicas.try_into().expect("two replicas")
+        let replicas: Vec<usize> = (0..self.hosts.servers.len()).filter(follows).collect();
+        assert_eq!(replicas.len(), self.replicas_each);
+        replicas
     }
 
-    pub(super) fn slot(&self, key: &str) -> u32 {
+    pub fn slot(&self, key: &str) -> u32 {
         self.hosts.servers[0].client().number(&format!("CLUSTER KEYSLOT {key}")) as u32
     }
 
-    pub(super) fn master_of(&self, key: &str) -> usize {
+    pub fn master_of(&self, key: &str) -> usize {
         let slot = self.slot(key);
         let shard = self.shards().into_iter().find(|(slots, _)| slots.contains(&slot));
         shard.expect("every slot has an owner").1
     }
 
     /// Sends a form of CLUSTER FAILOVER to a replica, and waits until that replica is the master.
-    pub(super) fn promote(&self, successor: usize, command: &str) {
+    pub fn promote(&self, successor: usize, command: &str) {
         let mut replica = self.hosts.servers[successor].client();
         // A server aborts a planned failover after five seconds, and does not retry it.
         eventually("the replica is promoted", || {
@@ -132,9 +136,9 @@ impl Deployment for Cluster {
         shards.retain(|(slots, _)| !self.locks_in(slots).is_empty());
         let (slots, master) = &shards[campaign.random.usize(..shards.len())];
         let mut replicas = self.replicas_of(*master);
-        self.hosts.choose_lag(replicas, campaign);
+        self.hosts.choose_lag(&replicas, campaign);
         campaign.random.shuffle(&mut replicas);
-        let [successor, other] = replicas;
+        let [successor, other] = replicas[..] else { panic!("a double fault needs two replicas") };
         let fault = self.hosts.strike(*master, other, self.locks_in(slots), campaign);
         let command = match fault {
             Fault::Planned => "CLUSTER FAILOVER",
@@ -143,7 +147,7 @@ impl Deployment for Cluster {
             _ => "",
         };
         if command.is_empty() {
-            let mut clients = replicas.map(|host| self.hosts.servers[host].client());
+            let mut clients = [successor, other].map(|host| self.hosts.servers[host].client());
             let is_promoted = |client: &mut Client| is_master(client).is_some();
             eventually("a replica is promoted", || {
                 clients.iter_mut().any(is_promoted).then_some(())
@@ -161,11 +165,14 @@ impl Deployment for Cluster {
     fn aim(&mut self) -> Target {
         self.await_health();
         let master = self.master_of(&lock(KEY));
-        let [successor, other] = self.replicas_of(master);
-        self.hosts.order(other, "CONFIG SET cluster-replica-no-failover yes");
-        let mut target = self.hosts.aim(master, [successor, other]);
+        let replicas = self.replicas_of(master);
+        let successor = replicas[0];
+        for &other in &replicas[1..] {
+            self.hosts.order(other, "CONFIG SET cluster-replica-no-failover yes");
+        }
+        let mut target = self.hosts.aim(master, &replicas);
         self.hosts.order(successor, "CLUSTER FAILOVER TAKEOVER");
-        target.contest(self.hosts.servers[successor].port(), &[]);
+        self.hosts.contest(&mut target, successor);
         target
     }
 }
@@ -173,11 +180,5 @@ impl Deployment for Cluster {
 #[test]
 fn with_confirmed_grants_no_cluster_failover_gives_a_lock_to_two_clients() {
     let campaign = Campaign::start(1);
-    expect_one_holder(Cluster::start(Setup::WithAof), campaign, &Rule::OF_FAILOVERS);
-}
-
-/// Has no random trial, because nine servers need much CPU time.
-#[test]
-fn without_confirmed_grants_a_cluster_failover_gives_a_lock_to_two_clients() {
-    expect_two_holders(Cluster::start(Setup::Control), Campaign::start(0));
+    expect_one_holder(Cluster::start(Setup::WithAof, 2, &[MAX_TTL]), campaign, &Rule::OF_FAILOVERS);
 }

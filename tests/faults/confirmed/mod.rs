@@ -1,16 +1,17 @@
 //! Failovers with `redislock.confirm-grants`: no lock ever has two holders, and a new master soon
 //! grants locks. The campaigns also count the keys that stay blocked, and the holders that lose their
-//! locks.
+//! locks. The campaigns of the default mode, in `defaults.rs`, use the same servers and faults.
 
 mod breaks;
-mod cluster;
+pub mod cluster;
 mod coupons;
+pub mod events;
 mod everyday;
-mod hosts;
+pub mod hosts;
 mod load;
 mod network;
 mod script;
-mod sentinel;
+pub mod sentinel;
 
 use crate::campaign::Campaign;
 use crate::clients::{Clients, Habits, USUAL};
@@ -22,7 +23,7 @@ use crate::target::Target;
 use hosts::{Fault, Hosts, Setup, Spare};
 
 /// Many clients still hold a lock when a server fails.
-const HABITS: Habits =
+pub const HABITS: Habits =
     Habits { ttl_ms: 1_000, max_hold_ms: 1_200, long_holds: 3, has_sessions: true, ..USUAL };
 
 /// Waits for up to three seconds before the faults end. In long campaigns, sometimes waits longer.
@@ -33,7 +34,7 @@ fn pass_outage(campaign: &mut Campaign) {
 }
 
 /// Servers that replace a failed master.
-trait Deployment {
+pub trait Deployment {
     const HABITS: Habits = HABITS;
 
     fn hosts(&mut self) -> &mut Hosts;
@@ -51,13 +52,9 @@ trait Deployment {
 }
 
 /// Returns the grants that the clients received while servers failed.
-fn run<D: Deployment>(
-    deployment: &mut D,
-    campaign: &mut Campaign,
-    trusts_replies: bool,
-) -> Vec<Grant> {
-    let habits = Habits { trusts_replies, ..D::HABITS };
+fn run<D: Deployment>(deployment: &mut D, campaign: &mut Campaign) -> Vec<Grant> {
     let hosts = deployment.hosts();
+    let habits = Habits { trusts_replies: hosts.setup.confirms_grants(), ..D::HABITS };
     let max_ttl = hosts.max_ttl;
     let has_load = hosts.setup.has_load();
     let servers: Vec<u16> = hosts.servers.iter().map(Server::port).collect();
@@ -88,15 +85,19 @@ fn run<D: Deployment>(
     grants
 }
 
-fn expect_one_holder(mut deployment: impl Deployment, mut campaign: Campaign, promised: &[Rule]) {
-    let grants = run(&mut deployment, &mut campaign, true);
+pub fn expect_one_holder(
+    mut deployment: impl Deployment,
+    mut campaign: Campaign,
+    promised: &[Rule],
+) {
+    let grants = run(&mut deployment, &mut campaign);
     campaign.check(&grants, promised);
     deployment.aim().assert_one_holder();
 }
 
-/// Shows that the aimed fault gives a lock to two clients without `redislock.confirm-grants`.
-fn expect_two_holders(mut deployment: impl Deployment, mut campaign: Campaign) {
-    let grants = run(&mut deployment, &mut campaign, false);
+/// Shows that the aimed fault gives a lock to two clients with the opt-out.
+pub fn expect_two_holders(mut deployment: impl Deployment, mut campaign: Campaign) {
+    let grants = run(&mut deployment, &mut campaign);
     campaign.check(&grants, &[Rule::UniqueTokens]);
     deployment.aim().assert_two_holders();
 }

@@ -43,6 +43,11 @@ pub fn source(host: usize) -> String {
     format!("bind-source-addr 127.0.1.{host}")
 }
 
+/// Returns all hosts but one. A host can have a sentinel and no server.
+pub fn other_hosts(host: usize) -> impl Iterator<Item = usize> {
+    (0..MAX_HOSTS).filter(move |&other| other != host)
+}
+
 impl Network {
     pub fn cut(&self, Link { from, to }: Link) {
         self.cuts()[from][to] = true;

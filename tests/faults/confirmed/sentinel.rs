@@ -1,42 +1,39 @@
-//! One master, two replicas and three sentinels, which promote a replica if the master fails.
+//! One master, its replicas and three sentinels, which promote a replica if the master fails.
 
 use super::network::is_master;
-use super::{
-    Deployment, Fault, HABITS, Hosts, Setup, expect_one_holder, expect_two_holders, pass_outage,
-};
+use super::{Deployment, Fault, HABITS, Hosts, Setup, expect_one_holder, pass_outage};
 use crate::campaign::Campaign;
 use crate::clients::Clients;
 use crate::history::Rule;
 use crate::support::config::binary;
 use crate::support::eventually::within;
-use crate::support::everyday::replicas_of;
 use crate::support::sentinel::{MASTER, fact_of, fail_over_as_planned, master_of};
 use crate::support::{Client, Config, Proxy, Sentinel, eventually, until};
 use crate::target::Target;
 use std::collections::HashMap;
 use std::time::Duration;
 
-const HOSTS: usize = 3;
+const SENTINELS: usize = 3;
 
 /// How long a failover may take before the test sends SENTINEL FAILOVER again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Sentinel `n` runs on host `n`, next to a server.
-pub(super) struct Watched {
-    pub(super) hosts: Hosts,
+/// Sentinel `n` runs on host `n`, next to server `n` if there is one.
+pub struct Watched {
+    pub hosts: Hosts,
     sentinels: Vec<Sentinel>,
     _gates: Vec<Proxy>,
 }
 
 impl Watched {
-    pub(super) fn start(setup: Setup, settings: &[&str]) -> Self {
-        let hosts = Hosts::start(HOSTS, setup, settings);
+    pub fn start(setup: Setup, replicas: usize, settings: &[&str]) -> Self {
+        let hosts = Hosts::start(1 + replicas, setup, settings);
         let master = hosts.gates[0].port();
-        for replica in 1..HOSTS {
+        for replica in 1..=replicas {
             hosts.follow(replica, 0);
             hosts.order(replica, "CONFIG REWRITE");
         }
-        let gates = Vec::from_iter((0..HOSTS).map(|host| hosts.network.open_gate(host)));
+        let gates = Vec::from_iter((0..SENTINELS).map(|host| hosts.network.open_gate(host)));
         let start = |host: usize| {
             let gate = &gates[host];
             let settings = [
@@ -54,10 +51,15 @@ impl Watched {
             sentinel.client().say("SENTINEL DEBUG PUBLISH-PERIOD 500 INFO-PERIOD 1000");
             sentinel
         };
-        let sentinels = (0..HOSTS).map(start).collect();
+        let sentinels = (0..SENTINELS).map(start).collect();
         let watched = Self { hosts, sentinels, _gates: gates };
         watched.await_health();
         watched
+    }
+
+    pub fn replicas_of(&self, master: usize) -> Vec<usize> {
+        let count = self.hosts.servers.len();
+        (1..count).map(|step| (master + step) % count).collect()
     }
 
     /// Returns the master, if all sentinels agree.
@@ -69,19 +71,23 @@ impl Watched {
     }
 
     /// Waits until the sentinels can replace the master, and returns it.
-    pub(super) fn await_health(&self) -> usize {
+    pub fn await_health(&self) -> usize {
+        let replicas = self.hosts.servers.len() - 1;
         let knows_all = |sentinel: &Sentinel| {
             let facts = [("flags", "master"), ("num-other-sentinels", "2")];
             let mut client = sentinel.client();
             // A sentinel also counts each tool that it has ever seen following the master.
-            fact_of(&mut client, "num-slaves")?.parse().ok().filter(|count: &u8| *count >= 2)?;
+            fact_of(&mut client, "num-slaves")?
+                .parse()
+                .ok()
+                .filter(|it: &usize| *it >= replicas)?;
             let mut is_known = |(name, value)| fact_of(&mut client, name).as_deref() == Some(value);
             facts.into_iter().all(&mut is_known).then_some(())
         };
         eventually("the sentinels are ready", || {
             let master = self.master()?;
             self.sentinels.iter().try_for_each(knows_all)?;
-            self.hosts.has_replicas(master, 2).then_some(master)
+            self.hosts.has_replicas(master, replicas).then_some(master)
         })
     }
 
@@ -101,12 +107,12 @@ impl Watched {
     }
 
     fn sentinel(&self, campaign: &mut Campaign) -> Client {
-        self.sentinels[campaign.random.usize(..HOSTS)].client()
+        self.sentinels[campaign.random.usize(..SENTINELS)].client()
     }
 
     /// Replaces the master `old` with `redis-lock failover`. Calls `once_paused` when the master has
     /// stopped its writes.
-    pub(super) fn fail_over_as_planned(&self, old: usize, once_paused: impl FnOnce()) {
+    pub fn fail_over_as_planned(&self, old: usize, once_paused: impl FnOnce()) {
         // The program ends this pause with its own.
         self.hosts.order(old, "CLIENT PAUSE 60000 WRITE");
         once_paused();
@@ -114,7 +120,7 @@ impl Watched {
     }
 
     /// Waits until a sentinel has replaced the master `old`, which has suffered `fault`.
-    pub(super) fn replace(&self, old: usize, fault: Fault, campaign: &mut Campaign) {
+    pub fn replace(&self, old: usize, fault: Fault, campaign: &mut Campaign) {
         if let Fault::Planned = fault {
             // An operator sends this pause to protect data other than locks.
             self.hosts.order(old, "CLIENT PAUSE 5000 WRITE");
@@ -139,8 +145,9 @@ impl Deployment for Watched {
 
     fn fail(&mut self, campaign: &mut Campaign, _: &Clients) {
         let old = self.await_health();
-        self.hosts.choose_lag(replicas_of(old), campaign);
-        let replica = replicas_of(old)[campaign.random.usize(..2)];
+        let replicas = self.replicas_of(old);
+        self.hosts.choose_lag(&replicas, campaign);
+        let replica = campaign.pick(&replicas);
         let locks = (0..HABITS.keys).collect();
         let fault = self.hosts.strike(old, replica, locks, campaign);
         self.replace(old, fault, campaign);
@@ -152,15 +159,16 @@ impl Deployment for Watched {
 
     fn aim(&mut self) -> Target {
         let old = self.await_health();
-        let [successor, other] = replicas_of(old);
-        self.rule_out(other);
-        let mut target = self.hosts.aim(old, [successor, other]);
+        let replicas = self.replicas_of(old);
+        let successor = replicas[0];
+        replicas[1..].iter().for_each(|&other| self.rule_out(other));
+        let mut target = self.hosts.aim(old, &replicas);
         let port = self.hosts.servers[successor].port();
         until("the successor is promoted", || {
             self.sentinels[successor].client().try_call(&["SENTINEL", "FAILOVER", MASTER]).ok();
             is_master(port).unwrap_or(false)
         });
-        target.contest(port, &[]);
+        self.hosts.contest(&mut target, successor);
         target
     }
 }
@@ -168,10 +176,5 @@ impl Deployment for Watched {
 #[test]
 fn with_confirmed_grants_sentinel_gives_no_lock_to_two_clients() {
     let campaign = Campaign::start(1);
-    expect_one_holder(Watched::start(Setup::WithAof, &[]), campaign, &Rule::OF_FAILOVERS);
-}
-
-#[test]
-fn without_confirmed_grants_sentinel_gives_a_lock_to_two_clients() {
-    expect_two_holders(Watched::start(Setup::Control, &[]), Campaign::start(1));
+    expect_one_holder(Watched::start(Setup::WithAof, 2, &[]), campaign, &Rule::OF_FAILOVERS);
 }

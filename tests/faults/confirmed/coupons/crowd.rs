@@ -4,7 +4,7 @@ use super::audit::Promise;
 use super::example::{Coupons, Link};
 use crate::support::links::{Links, PATIENCE};
 use crate::support::{pass, until};
-use redis::{ErrorKind, RedisResult, Value};
+use redis::{RedisResult, Value};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,12 +16,10 @@ const CLIENTS: u64 = 4;
 /// How the clients write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// The control: one guard for the stock, and one for the winner.
-    TwoGuards,
     /// The example as it is.
     Commit,
-    /// The example with `REPLICAS 2`.
-    BothReplicas,
+    /// The control: the example with `REPLICAS 0`.
+    NoReplicas,
 }
 
 struct Shared {
@@ -124,18 +122,6 @@ impl Client {
         reply
     }
 
-    /// Sends a guarded write. Repeats it only if it has surely not run.
-    fn guard(&mut self, words: &[&str]) -> RedisResult<Value> {
-        for _ in 0..100 {
-            match self.query(words) {
-                Some(Ok(reply)) => return Ok(reply),
-                Some(Err(error)) if matches!(error.code(), None | Some("STALE")) => break,
-                _ => pass(Duration::from_millis(100)),
-            }
-        }
-        Err((ErrorKind::Client, "the client gives up").into())
-    }
-
     fn send_once(&mut self, words: &[&str]) -> RedisResult<Value> {
         self.query(words)
             .unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::NotConnected).into()))
@@ -144,7 +130,9 @@ impl Client {
 
 impl Link for Client {
     fn send(&mut self, words: &[&str]) -> RedisResult<Value> {
-        let ["LOCK.COMMIT", lock, token, .., user] = *words else { return self.send_once(words) };
+        if words[0] != "LOCK.COMMIT" {
+            return self.send_once(words);
+        }
         let shared = Arc::clone(&self.shared);
         shared.at_gate.fetch_add(1, Ordering::SeqCst);
         {
@@ -153,12 +141,8 @@ impl Link for Client {
         }
         match shared.way {
             Way::Commit => self.send_once(words),
-            Way::BothReplicas => {
-                self.send_once(&[&words[..3], &["REPLICAS", "2"], &words[3..]].concat())
-            }
-            Way::TwoGuards => {
-                self.guard(&["LOCK.GUARD", lock, token, "DECR", &shared.keys.stock])?;
-                self.guard(&["LOCK.GUARD", lock, token, "RPUSH", &shared.keys.winners, user])
+            Way::NoReplicas => {
+                self.send_once(&[&words[..3], &["REPLICAS", "0"], &words[3..]].concat())
             }
         }
     }

@@ -3,20 +3,19 @@
 
 mod audit;
 mod crowd;
-mod events;
 #[allow(dead_code, reason = "the campaign does not call its `main`")]
 #[path = "../../../../examples/coupons.rs"]
 mod example;
 mod table;
 
 use super::Setup;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, MAX_TTL};
+use super::events::{Event, Scene, Site};
 use super::sentinel::Watched;
 use crate::campaign::Campaign;
 use crate::support::{Client, Server, pass};
 use audit::{Damage, STOCK};
 use crowd::{Crowd, Way};
-use events::{Event, Scene, Site};
 use example::Coupons;
 
 /// A lease outlasts a failover, so that a holder repeats its commit on the new master.
@@ -34,13 +33,17 @@ struct Outcome {
     coupons: u64,
     damage: Damage,
     /// Whether there were more promotions than the event calls for. A busy machine can cause one,
-    /// and two masters may then get confirmations. A sentinel can also undo a promotion that follows
-    /// soon after another one.
+    /// even of a replica that the master has dropped. A sentinel can also undo a promotion that
+    /// follows soon after another one.
     had_false_alarm: bool,
 }
 
-fn with_sentinels() -> Watched {
-    Watched::start(Setup::WithAof, &[&format!("redislock.max-ttl-ms {LEASE_MS}")])
+fn with_sentinels(setup: Setup, replicas: usize) -> Watched {
+    Watched::start(setup, replicas, &[MAX_TTL])
+}
+
+fn in_a_cluster(setup: Setup, replicas: usize) -> Cluster {
+    Cluster::start(setup, replicas, &[MAX_TTL])
 }
 
 fn trial(
@@ -59,7 +62,7 @@ fn trial(
     let hosts = site.hosts();
     let promotions = hosts.promotions();
     hosts.servers[master].client().insist(&format!("SET {stock} {STOCK}"));
-    hosts.choose_lag(replicas, campaign);
+    hosts.choose_lag(&replicas, campaign);
     let ports = hosts.servers.iter().map(Server::port).collect();
     let crowd = Crowd::start(keys(), way, ports, &mut campaign.random);
     crowd.await_coupons();
@@ -94,21 +97,21 @@ fn refill_if_erased(master: &mut Client, stock: &str) {
 }
 
 /// Runs each of the events in turn, and then the control.
-fn expect_exact(mut site: impl Site, events: &[(Way, Event)]) {
+fn expect_exact(mut site: impl Site, events: &[Event]) {
     let mut campaign = Campaign::start(events.len() as u64);
     let mut coupons = 0;
     let mut events = events.iter().cycle();
     while campaign.next_trial() {
-        let (way, event) = *events.next().expect("an event");
+        let event = *events.next().expect("an event");
         let moment = match event {
-            // This is the case in which two guards lose their coupon.
-            Event::CutZone => Moment::BeforeWrites,
+            // This is the case in which the control loses its coupon.
+            Event::CUT_ZONE => Moment::BeforeWrites,
             _ => [Moment::Any, Moment::BeforeWrites][campaign.random.usize(..2)],
         };
-        let outcome = trial(&mut site, &mut campaign, way, event, moment);
+        let outcome = trial(&mut site, &mut campaign, Way::Commit, event, moment);
         coupons += outcome.coupons;
-        // `REPLICAS 1` does not cover a false alarm, but nothing may tear a commit.
-        if outcome.had_false_alarm && way == Way::Commit {
+        // A false alarm can promote a dropped replica, but nothing may tear a commit.
+        if outcome.had_false_alarm {
             println!("  a false alarm has added a failover to {event:?}: {:?}", outcome.damage);
             assert_eq!(outcome.damage.torn, 0, "{event:?}");
         } else {
@@ -116,10 +119,10 @@ fn expect_exact(mut site: impl Site, events: &[(Way, Event)]) {
         }
     }
     let control =
-        trial(&mut site, &mut campaign, Way::TwoGuards, Event::CutZone, Moment::BeforeWrites);
+        trial(&mut site, &mut campaign, Way::NoReplicas, Event::CUT_ZONE, Moment::BeforeWrites);
     let lost = control.damage.lost;
     println!(
-        "{}: {} trials, {coupons} coupons; two guards lose {lost}",
+        "{}: {} trials, {coupons} coupons; REPLICAS 0 loses {lost}",
         campaign.name(),
         campaign.trial()
     );
@@ -127,18 +130,13 @@ fn expect_exact(mut site: impl Site, events: &[(Way, Event)]) {
 }
 
 #[test]
-fn with_sentinel_commits_keep_each_coupon_and_two_guards_do_not() {
-    let events = [
-        (Way::Commit, Event::Kill),
-        (Way::Commit, Event::CutZone),
-        (Way::Commit, Event::PlannedFailover),
-        (Way::BothReplicas, Event::PlainFailover),
-    ];
-    expect_exact(with_sentinels(), &events);
+fn with_sentinel_commits_keep_each_coupon_unless_they_opt_out() {
+    let events = [Event::KILL, Event::CUT_ZONE, Event::PlannedFailover, Event::PlainFailover];
+    expect_exact(with_sentinels(Setup::WithAof, 2), &events);
 }
 
 #[test]
-fn in_a_cluster_commits_keep_each_coupon_and_two_guards_do_not() {
-    let events = [Event::Reshard, Event::Kill, Event::CutZone, Event::PlannedFailover];
-    expect_exact(Cluster::start(Setup::WithAof), &events.map(|event| (Way::Commit, event)));
+fn in_a_cluster_commits_keep_each_coupon_unless_they_opt_out() {
+    let events = [Event::Reshard, Event::KILL, Event::CUT_ZONE, Event::PlannedFailover];
+    expect_exact(in_a_cluster(Setup::WithAof, 2), &events);
 }

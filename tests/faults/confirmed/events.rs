@@ -1,27 +1,24 @@
 //! The failures, failovers and reshards that a campaign causes.
 
-use super::super::cluster::Cluster;
-use super::super::sentinel::Watched;
-use super::super::{Fault, Hosts};
+use super::cluster::Cluster;
+use super::sentinel::Watched;
+use super::{Deployment, Fault, Hosts};
 use crate::campaign::Campaign;
 use crate::cluster::move_keys;
 use crate::support::cluster::{agree, give, open};
-use crate::support::everyday::replicas_of;
 use crate::support::{pass, until};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The master gets `kill -9`, and a replica replaces it.
-    Kill,
-    /// The master loses its links to all other hosts, but not to its clients.
-    CutZone,
+    /// The master suffers a fault, and a replica replaces it.
+    Failure(Fault),
     PlannedFailover,
     /// The slot moves to another shard, key by key.
     Reshard,
-    /// SENTINEL FAILOVER, without a pause of the master.
+    /// SENTINEL FAILOVER or CLUSTER FAILOVER FORCE, without a pause of the master.
     PlainFailover,
     /// The master gets `kill -9`, and is back before a sentinel would replace it.
     Restart(Aof),
@@ -37,22 +34,23 @@ pub enum Aof {
 }
 
 impl Event {
+    pub const KILL: Self = Self::Failure(Fault::Dies);
+    pub const CUT_ZONE: Self = Self::Failure(Fault::IsCutOff);
+
     pub fn promotions(self) -> usize {
         match self {
-            Self::Kill | Self::CutZone | Self::PlannedFailover | Self::PlainFailover => 1,
+            Self::Failure(_) | Self::PlannedFailover | Self::PlainFailover => 1,
             Self::Reshard | Self::Restart(_) => 0,
         }
     }
 }
 
 /// Servers on which a campaign runs.
-pub trait Site {
-    fn hosts(&mut self) -> &mut Hosts;
-
+pub trait Site: Deployment {
     /// Waits until all servers have recovered. Returns the master of the key.
     fn settle(&mut self, key: &str) -> usize;
 
-    fn replicas(&self, master: usize) -> [usize; 2];
+    fn replicas(&self, master: usize) -> Vec<usize>;
 
     /// Causes an event, and repairs nothing. Calls `on_begin` as soon as the event has begun.
     fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce());
@@ -64,38 +62,35 @@ pub struct Scene<'a> {
     pub campaign: &'a mut Campaign,
 }
 
-/// Injects a fault, and waits until one replica follows the other. If the old master came back
-/// before that, it could still get confirmations.
+/// Injects a fault, and waits until a replica is the master of the others. If the old master came
+/// back before that, it could still get confirmations.
 fn replace(site: &mut impl Site, master: usize, fault: Fault, on_begin: impl FnOnce()) {
     let replicas = site.replicas(master);
     let hosts = site.hosts();
     hosts.inject(fault, master);
     on_begin();
-    until("one replica follows the other", || {
-        replicas.into_iter().any(|host| hosts.has_replicas(host, 1))
+    until("a replica leads the others", || {
+        replicas.iter().any(|&host| hosts.has_replicas(host, replicas.len() - 1))
     });
 }
 
 impl Site for Watched {
-    fn hosts(&mut self) -> &mut Hosts {
-        &mut self.hosts
-    }
-
     fn settle(&mut self, _key: &str) -> usize {
         self.await_health();
-        self.hosts.await_all_clear(&[0, 1, 2]);
-        self.await_health()
+        self.hosts.await_all_clear(&Vec::from_iter(0..self.hosts.servers.len()));
+        let master = self.await_health();
+        self.hosts.await_counted(master, self.replicas(master).len());
+        master
     }
 
-    fn replicas(&self, master: usize) -> [usize; 2] {
-        replicas_of(master)
+    fn replicas(&self, master: usize) -> Vec<usize> {
+        self.replicas_of(master)
     }
 
     fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce()) {
         let Scene { master, campaign, .. } = scene;
         match event {
-            Event::Kill => replace(self, master, Fault::Dies, on_begin),
-            Event::CutZone => replace(self, master, Fault::IsCutOff, on_begin),
+            Event::Failure(fault) => replace(self, master, fault, on_begin),
             Event::PlannedFailover => self.fail_over_as_planned(master, on_begin),
             Event::PlainFailover => {
                 on_begin();
@@ -112,50 +107,53 @@ impl Site for Watched {
 
 fn restart(hosts: &mut Hosts, master: usize, aof: Aof) {
     let folder = hosts.servers[master].directory().join("appendonlydir");
-    let files = fs::read_dir(&folder).expect("an AOF").map(|file| file.expect("a file").path());
-    let is_open = |path: &PathBuf| path.to_string_lossy().ends_with(".incr.aof");
-    let latest = files.filter(is_open).max_by_key(|path| (path.as_os_str().len(), path.clone()));
-    let file = fs::File::options().write(true).open(latest.expect("an AOF")).expect("our own file");
-    let length = file.metadata().expect("a length").len();
+    let end = (aof == Aof::Cut).then(|| end_of_aof(&folder));
     pass(Duration::from_millis(500));
     hosts.kill(master, true);
-    match aof {
-        Aof::Whole => {}
-        Aof::Cut => file.set_len(length).expect("our own file"),
-        Aof::Missing => {
-            fs::remove_dir_all(folder).expect("our own folder");
-            // A server that was a replica may have stored the snapshot of its master.
-            fs::remove_file(hosts.servers[master].directory().join("dump.rdb")).ok();
-        }
+    if let Some((file, length)) = end {
+        file.set_len(length).expect("our own file");
+    }
+    if aof == Aof::Missing {
+        fs::remove_dir_all(folder).ok();
+        // A server that was a replica may have stored the snapshot of its master.
+        fs::remove_file(hosts.servers[master].directory().join("dump.rdb")).ok();
     }
     hosts.heal_server(master);
 }
 
-impl Site for Cluster {
-    fn hosts(&mut self) -> &mut Hosts {
-        &mut self.hosts
-    }
+/// Returns the part of an AOF to which the server appends, and its length.
+fn end_of_aof(folder: &Path) -> (fs::File, u64) {
+    let files = fs::read_dir(folder).expect("an AOF").map(|file| file.expect("a file").path());
+    let is_open = |path: &PathBuf| path.to_string_lossy().ends_with(".incr.aof");
+    let latest = files.filter(is_open).max_by_key(|path| (path.as_os_str().len(), path.clone()));
+    let file = fs::File::options().write(true).open(latest.expect("an AOF")).expect("our own file");
+    let length = file.metadata().expect("a length").len();
+    (file, length)
+}
 
+impl Site for Cluster {
     fn settle(&mut self, key: &str) -> usize {
         self.restart_stuck();
         self.await_health();
         self.hosts.await_all_clear(&Vec::from_iter(0..self.hosts.servers.len()));
-        self.master_of(key)
+        let master = self.master_of(key);
+        self.hosts.await_counted(master, self.replicas(master).len());
+        master
     }
 
-    fn replicas(&self, master: usize) -> [usize; 2] {
+    fn replicas(&self, master: usize) -> Vec<usize> {
         self.replicas_of(master)
     }
 
     fn cause(&mut self, event: Event, scene: Scene<'_>, on_begin: impl FnOnce()) {
         let Scene { key, master, campaign } = scene;
         match event {
-            Event::Kill => replace(self, master, Fault::Dies, on_begin),
-            Event::CutZone => replace(self, master, Fault::IsCutOff, on_begin),
-            Event::PlannedFailover => {
-                let successor = self.replicas(master)[campaign.random.usize(..2)];
+            Event::Failure(fault) => replace(self, master, fault, on_begin),
+            Event::PlannedFailover | Event::PlainFailover => {
+                let successor = campaign.pick(&self.replicas(master));
+                let option = if event == Event::PlainFailover { " FORCE" } else { "" };
                 on_begin();
-                self.promote(successor, "CLUSTER FAILOVER");
+                self.promote(successor, &format!("CLUSTER FAILOVER{option}"));
             }
             Event::Reshard => {
                 let slot = self.slot(key);
@@ -172,7 +170,7 @@ impl Site for Cluster {
                 pass(campaign.up_to(300));
                 give(slot, &mut source, &mut target);
             }
-            Event::PlainFailover | Event::Restart(_) => panic!("only Sentinel has {event:?}"),
+            Event::Restart(_) => panic!("only Sentinel has {event:?}"),
         }
     }
 }
