@@ -1,14 +1,11 @@
 //! Measures two failovers and a restart in a group that also stores other data.
 
 use crate::Arguments;
-use crate::events::{self, ADVISED_DOWN_AFTER_MS, Row};
+use crate::events::{self, ADVISED_DOWN_AFTER_MS, DEFAULT_LEASE_MS, Row};
 use crate::site::{self, Site};
 use redis_lock_bench::Result;
 use redis_lock_testkit::Config;
 use redis_lock_testkit::everyday::Event;
-
-/// The default lease of the packages.
-const LEASE_MS: u64 = 30_000;
 
 const VALUE_BYTES: u64 = 1_000;
 
@@ -25,7 +22,7 @@ pub fn print(arguments: &Arguments) -> Result<()> {
     let Arguments { server, module, .. } = arguments;
     let config = &site::config(server, module, &events::SETTINGS)?.with(&SETTINGS);
     let row = |(name, event): (&str, Event)| -> Row<'_> {
-        let run = move || events::measure(filled(config, arguments)?, LEASE_MS, event);
+        let run = move || events::measure(filled(config, arguments)?, DEFAULT_LEASE_MS, event);
         (name.into(), Box::new(run))
     };
     // One synchronization is enough to keep the machine busy.

@@ -21,6 +21,8 @@ const ONLY_LOCKS_DOWN_AFTER_MS: u32 = 1_000;
 
 /// The lease of the load, which is the longest that [`SETTINGS`] allow.
 const TTL_MS: u64 = 60_000;
+/// The default lease of the packages.
+pub const DEFAULT_LEASE_MS: u64 = 30_000;
 const HOLDERS: usize = 20;
 
 /// The name of each row, its event for redis-lock, and its event for etcd.
@@ -125,7 +127,7 @@ fn run_all(rows: &[Row<'_>], repeats: u32, jobs: u32) -> Result<Vec<(usize, Outc
 }
 
 /// Starts the servers and their sentinels.
-fn watched(config: &Config, program: &str, down_after_ms: u32) -> Site {
+pub fn watched(config: &Config, program: &str, down_after_ms: u32) -> Site {
     let mut site = Site::start(config);
     site.start_sentinels(program, down_after_ms);
     site

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "the machine does not sleep during a benchmark")]
 
 mod data;
+mod defaults;
 mod etcd;
 mod events;
 mod notes;
@@ -41,13 +42,13 @@ struct Arguments {
     /// speed: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 800)]
     milliseconds: u64,
-    /// events, data: only those whose names contain this text
+    /// events, data, defaults: only those whose names contain this text
     #[arg(long, default_value = "")]
     event: String,
-    /// events, data, planned: how often each one happens, each time to new servers
+    /// events, data, planned, defaults: how often each one happens, each time to new servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
-    /// events: how many happen at the same time. Their servers are almost idle.
+    /// events, defaults: how many happen at the same time. Their servers are almost idle.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: u32,
     /// notes: the number of held locks
@@ -72,6 +73,8 @@ enum Topic {
     Data,
     /// The pause of `redis-lock failover`
     Planned,
+    /// A crash and a planned failover without confirmed grants
+    Defaults,
 }
 
 fn main() -> Result<()> {
@@ -87,6 +90,7 @@ fn main() -> Result<()> {
             Topic::Notes => notes::print(&arguments)?,
             Topic::Data => data::print(&arguments)?,
             Topic::Planned => planned::print(&arguments)?,
+            Topic::Defaults => defaults::print(&arguments)?,
         }
         println!();
     }

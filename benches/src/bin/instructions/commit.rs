@@ -42,16 +42,16 @@ pub fn compare(config: &Config, folder: &Path) -> Result<()> {
     alone.print("without replicas");
     drop(server);
 
-    let config =
-        config.clone().with(&["redislock.confirm-grants yes", "repl-diskless-sync-delay 0"]);
+    let settings = ["appendonly yes", "redislock.confirm-grants yes", "repl-diskless-sync-delay 0"];
+    let config = config.clone().with(&settings);
     let (mut counter, master) = Counter::start(config.clone(), &folder.join("confirmed"))?;
     let group = with_replicas(master, &config, 2);
     let mut client = group.client(0);
     wait("the master has all answers", || client.info("redislock_one_holder") == "ok")?;
     // Each command is slower for ten more seconds, in which the master accepts late answers.
     std::thread::sleep(std::time::Duration::from_secs(12));
-    let wait = [Command::new("WAIT 1 1000", ":")];
-    count(&mut counter, &group.servers[0], 1, &wait)?.print("confirmed by a replica");
+    let wait = [Command::new("WAIT 2 1000", ":")];
+    count(&mut counter, &group.servers[0], 1, &wait)?.print("confirmed, one client");
     count(&mut counter, &group.servers[0], 16, &wait)?.print("confirmed, 16 clients");
 
     if alone.share() > MAX_SHARE {
