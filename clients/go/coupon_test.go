@@ -52,7 +52,7 @@ type group struct {
 }
 
 func startGroup(t *testing.T) group {
-	confirm := []string{"--redislock.confirm-grants", "yes", "--repl-diskless-sync-delay", "0"}
+	confirm := []string{"--redislock.confirm-grants", "yes", "--appendonly", "yes", "--repl-diskless-sync-delay", "0"}
 	g := group{server: startServer(t, confirm...)}
 	for range 2 {
 		replica := startServer(t, append(confirm, "--replicaof", strings.Replace(g.address, ":", " ", 1))...)

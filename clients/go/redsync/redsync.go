@@ -6,7 +6,8 @@
 //		"github.com/redis-lock/redis-lock/clients/go/redsync"
 //	)
 //
-// If the servers have redislock.confirm-grants, also import the pools from the package redsync/goredis.
+// With redislock.confirm-grants, or with replicas and an expiry above 30 s, also import the pools from the package
+// redsync/goredis.
 //
 // On a single server, callers of Lock keep their positions in the wait queue between tries. [Mutex.Token] returns a
 // fencing token, even for a lock on several servers. As in the original redsync, a lease expires unless you extend it

@@ -190,6 +190,23 @@ func TestAMissingModuleIsNamed(t *testing.T) {
 	}
 }
 
+func TestALongExpiryNeedsThePoolOfThisPackageUnderSentinel(t *testing.T) {
+	t.Parallel()
+	master := startServer(t, "--repl-diskless-sync-delay", "0")
+	startServer(t, "--replicaof", strings.Replace(master.address, ":", " ", 1))
+	hellos := master.Subscribe(t.Context(), "__sentinel__:hello") // as a sentinel does
+	defer hellos.Close()
+	waitForReply(t, master, "redislock_counted_replicas:1", "INFO", "redislock")
+	waitForReply(t, master, "sentinels", "INFO", "redislock")
+
+	long := redsync.WithExpiry(time.Minute)
+	err := redsync.New(goredis.NewPool(master.Client)).NewMutex("key", long).TryLock()
+	if err == nil || !strings.Contains(err.Error(), "redsync/goredis") {
+		t.Error(err)
+	}
+	unlock(t, lock(t, redsync.New(direct.NewPool(master.Client)).NewMutex("key", long)))
+}
+
 func TestConfirmedGrants(t *testing.T) {
 	t.Parallel()
 	confirm := []string{"--redislock.confirm-grants", "yes", "--repl-diskless-sync-delay", "0"}
@@ -270,13 +287,18 @@ func TestCallersKeepTheirPositionsBetweenTries(t *testing.T) {
 // waitFor waits until the reply to LOCK.INFO contains the given text.
 func waitFor(t *testing.T, s *server, text string) {
 	t.Helper()
+	waitForReply(t, s, text, "LOCK.INFO", "key")
+}
+
+func waitForReply(t *testing.T, s *server, text string, command ...any) {
+	t.Helper()
 	for range 4000 {
-		if strings.Contains(s.Do(t.Context(), "LOCK.INFO", "key").String(), text) {
+		if strings.Contains(s.Do(t.Context(), command...).String(), text) {
 			return
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	t.Fatal("LOCK.INFO does not say ", text)
+	t.Fatal(command, " does not say ", text)
 }
 
 func TestACancelledWaitLeavesTheQueue(t *testing.T) {

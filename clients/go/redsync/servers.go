@@ -227,7 +227,8 @@ func eval(ctx context.Context, pool redis.Pool, args []any) (int64, error) {
 			return 1, nil
 		}
 		return 0, errForeign
-	case strings.Contains(err.Error(), "redislock.confirm-grants waits"):
+	case strings.Contains(err.Error(), "redislock.confirm-grants waits"),
+		strings.Contains(err.Error(), "ms waits for the replicas"):
 		return 0, fmt.Errorf("this server needs a pool of redis-lock's package redsync/goredis: %w", err)
 	case strings.HasPrefix(err.Error(), "ERR unknown command"),
 		strings.Contains(err.Error(), "command called from script"): // Redis and Valkey begin the text differently.

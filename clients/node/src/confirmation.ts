@@ -9,10 +9,10 @@ const INFO_PAUSE_MS = 3000;
 /** A backlog needs a fresh answer, because a replica can fail at any time. */
 const MAX_INFO_AGE_IN_BACKLOG_MS = 3000;
 
-/** Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. */
+/** Whether a master's replies can wait for a replica. Such a reply holds up all commands on its connection. */
 export class Confirmation {
   isOn = false;
-  /** Whether the master has only one replica. It then withholds the replies to releases too. */
+  /** Whether the master confirms grants with only one replica. It then withholds the replies to releases too. */
   lacksReplica = false;
   private dueAt = 0;
   private dueInBacklogAt = NEVER;
@@ -27,7 +27,7 @@ export class Confirmation {
     this.dueInBacklogAt = NEVER;
     reply.then(
       (text) => {
-        this.isOn = /^redislock_one_holder:(?!off\b)/m.test(String(text));
+        this.isOn = /^redislock_(one_holder:(?!off\b)|counted_replicas:[1-9])/m.test(String(text));
         this.lacksReplica = /^redislock_one_holder:only one replica/m.test(String(text));
         if (this.isOn) this.dueInBacklogAt = now() + MAX_INFO_AGE_IN_BACKLOG_MS;
       },

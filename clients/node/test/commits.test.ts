@@ -126,6 +126,8 @@ suite('commits', {
 
   async 'the loss of an outer lock hides no commit of a nested one'(scene) {
     const { locks, redis } = await scene.simple();
+    // This opens the connection for commits, which could take longer than atMost.
+    await locks.using('earlier', (_, token) => locks.commit('earlier', token, [['INCR', 'n']]));
     const result = locks.using('outer', { atMost: 1000 }, () =>
       locks.using('inner', async (_, token) => {
         await redis.client('PAUSE', 2500, 'WRITE');

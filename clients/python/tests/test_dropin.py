@@ -11,7 +11,7 @@ import redis.lock
 import valkey
 from redis.exceptions import LockError, LockNotOwnedError
 from servers import Server, eventually
-from setups import HOST, Single
+from setups import HOST, Single, end_pause
 
 import redislock
 
@@ -138,6 +138,7 @@ def test_waits_on_after_noreplicas_and_unblocked(server: Server) -> None:
         eventually("it asks again", lambda: server.client.info("redislock")["redislock_withheld_replies"] >= 2)
         demotion: Any = server.client.pipeline(transaction=False).replicaof(HOST, server.port)
         demotion.config_set("redislock.confirm-grants", "no").replicaof("NO", "ONE").execute()
+        end_pause(server)
         assert waiter.result()
 
 

@@ -49,11 +49,11 @@ def test_a_near_sentinel_that_misses_the_master_fails_no_lock(setup: Sentinel) -
 
 @SENTINEL
 async def test_a_late_grant_of_a_replaced_master_does_not_count(setup: Sentinel) -> None:
-    """The old master has no confirmed grants, so it would grant the lock that a rival holds on the new one."""
+    """The old master allows a second holder, so it would grant the lock that a rival holds on the new one."""
     old = setup.server
     new = setup.start()
     new.call("LOCK.ACQUIRE", "k", "rival", LONG * 1000)
-    old.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+    old.call("CONFIG", "SET", "redislock.confirm-grants", "no", "redislock.allow-second-holder", "yes")
     locks = AsyncLocks(redis.asyncio.Sentinel([(HOST, setup.ports[0])]).master_for("main"), ttl=LONG)
     await (await locks.acquire("warm")).release()
     old.freeze()

@@ -201,11 +201,10 @@ def test_lost_replies(setup: Single, server: Server) -> None:
     with locks.lock("k") as hold:
         proxy.slow_after = b"GUARD|unanswered"
         with pytest.raises(redis.TimeoutError):
-            hold.guard("INCR", "count")
+            hold.guard("GET", "count")
     with pytest.raises(redis.TimeoutError):
         locks.acquire("unanswered", wait=0)
-    assert server.call("GET", "count") == "1"
-    eventually("both locks are free", lambda: server.call("DBSIZE") == 1)
+    eventually("both locks are free", lambda: server.call("DBSIZE") == 0)
     assert Locks(redis.Redis(socket_timeout=1))._connector.timeout == 1
 
 

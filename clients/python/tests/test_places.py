@@ -300,7 +300,7 @@ def test_maps_in_a_failover(setup: Sentinel) -> None:
     # The old master stays a master, and grants at once. So only the lookup can lead the locks away from it.
     setup.begin_promotion()
     for server in old, new:
-        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "no", "redislock.allow-second-holder", "yes")
     for user in users:
         use(*user, "during")
     with closing(Locks(mapped(redis, setup.sentinel, lambda _: (ALIAS, old.port)))) as locks:

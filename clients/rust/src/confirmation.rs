@@ -1,4 +1,4 @@
-//! Finds out whether a master confirms grants. A reply that it withholds then holds up all commands
+//! Finds out whether a master's replies can wait for a replica. Such a reply holds up all commands
 //! on its connection.
 
 use crate::clock::{AGES, BootTime};
@@ -42,8 +42,12 @@ impl Confirmation {
         let pause = match connection.call(redis::cmd("INFO").arg("redislock"), MAX_SILENCE).await {
             Ok(reply) => {
                 let info = String::from_redis_value(reply).unwrap_or_default();
-                let verdict = info.lines().find_map(|it| it.strip_prefix("redislock_one_holder:"));
-                self.is_on.store(verdict.is_some_and(|it| it != "off"), Ordering::Relaxed);
+                let is_on = info.lines().any(|line| match line.split_once(':') {
+                    Some(("redislock_one_holder", verdict)) => verdict != "off",
+                    Some(("redislock_counted_replicas", count)) => count != "0",
+                    _ => false,
+                });
+                self.is_on.store(is_on, Ordering::Relaxed);
                 MAX_INFO_AGE
             }
             Err(error) => match error.code() {

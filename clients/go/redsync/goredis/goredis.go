@@ -1,5 +1,5 @@
 // Package goredis replaces github.com/go-redsync/redsync/v4/redis/goredis/v9. Its pools send the lock commands without
-// a script, because servers with redislock.confirm-grants require that.
+// a script, because a script cannot wait for a replica, as confirmed grants and leases above 30 s do.
 package goredis
 
 import (

@@ -35,7 +35,7 @@ fn before_first_commit(server: &Server, event: impl FnOnce() + Send + 'static) -
 }
 
 fn start_group() -> Group {
-    Group::start(&Config::for_tests().with(&["redislock.confirm-grants yes"]), 3)
+    Group::start(&Config::for_tests().with(&["redislock.confirm-grants yes", "appendonly yes"]), 3)
 }
 
 /// Keeps the replicas away with a wrong password, so that they can return without a full

@@ -100,6 +100,8 @@ async fn a_late_success_of_a_replaced_master_leaves_a_commit_unconfirmed() {
     // After a real failover, the sentinel would soon make the old master refuse the commit.
     let mut sentinel = servers.sentinel.client();
     sentinel.say(&format!("SENTINEL SET {MASTER} down-after-milliseconds 600000"));
+    // Otherwise, the module would refuse it too, and the package would repeat it on the new master.
+    master.say("CONFIG SET redislock.allow-second-holder yes");
     master.say("CLIENT PAUSE 60000 WRITE");
 
     let commands = [Cmd::incr("count", 1)];

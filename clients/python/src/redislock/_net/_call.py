@@ -26,6 +26,7 @@ class Call:
     repeatable = True  # it does no harm if it runs twice
     travels_alone = True  # it joins no batch
     borrows = True  # it may use a connection of the other purpose, even if the server accepts new ones
+    replica_wait = 0.0  # how long the server may withhold its reply, beyond the usual silence
     awaits_opening_from = math.inf  # nobody repeats it after this time, so it waits until a connection opens
     shows_progress = True  # it shares its connections with the requests, so its reply shows that their queue moves
 

@@ -45,7 +45,7 @@ class Connection:
         """Returns how long the reply to a call that has begun may take."""
         if self.is_on_trial(call):
             return min(timeout, MAX_IDLE_SILENCE)
-        return timeout
+        return timeout + call.replica_wait
 
     def is_on_trial(self, call: Call) -> bool:
         """Tells whether the call is the first after a long idle time, and can be repeated on another connection."""

@@ -123,7 +123,7 @@ class Master:
     def _send_in(self, loop: asyncio.AbstractEventLoop, exchange: LoopExchange, call: Call) -> Any:
         sending = asyncio.run_coroutine_threadsafe(exchange.lend(call), loop)
         try:
-            patience = min(call.time_left(), self._connector.timeout)
+            patience = min(call.time_left(), self._connector.timeout + call.replica_wait)
             return sending.result(max(0, patience))
         except TimeoutError, concurrent.futures.CancelledError:
             sending.cancel()

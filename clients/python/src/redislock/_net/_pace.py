@@ -3,7 +3,7 @@
 import math
 
 MAX_BATCH = 8
-# With confirmed grants, each reply holds up the next. A lease counts from its request, so a batch must be quick.
+# A reply that waits for a replica holds up the next. A lease counts from its request, so a batch must be quick.
 BATCH_TIME = 0.05
 MIN_BATCH_LEASE = 2.0  # The commands of a shorter lease travel alone, because a batch would use up too much of it.
 DECAY = 0.9  # for each exchange. Quick replies between slow ones must not make the server look quick.

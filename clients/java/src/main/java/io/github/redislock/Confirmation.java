@@ -4,7 +4,7 @@ import java.util.List;
 import java.util.regex.Pattern;
 
 /**
- * Whether a master confirms grants. A reply that it withholds then holds up all commands on its connection. It lives in
+ * Whether a master's replies can wait for a replica. Such a reply holds up all commands on its connection. It lives in
  * the loop.
  */
 final class Confirmation {
@@ -16,7 +16,8 @@ final class Confirmation {
     private static final int MAX_INFO_AGE_IN_BACKLOG_MS = 3000;
 
     private static final Connection.Operation QUESTION = Connection.command(List.of("INFO", "redislock"));
-    private static final Pattern ON = Pattern.compile("^redislock_one_holder:(?!off\\b)", Pattern.MULTILINE);
+    private static final Pattern ON =
+            Pattern.compile("^redislock_(one_holder:(?!off\\b)|counted_replicas:[1-9])", Pattern.MULTILINE);
     private static final String ONE_REPLICA = "redislock_one_holder:only one replica";
 
     private boolean isOn;
@@ -28,7 +29,7 @@ final class Confirmation {
         return isOn;
     }
 
-    /** Whether the master has only one replica. It then withholds the replies to releases too. */
+    /** Whether the master confirms grants with only one replica. It then withholds the replies to releases too. */
     boolean lacksReplica() {
         return lacksReplica;
     }

@@ -113,6 +113,11 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return isRefusal() && OUTDATED.contains(code());
     }
 
+    /** A server can send these errors to a command that has run, and that waits for its replicas. */
+    boolean isInterrupted() {
+        return is("CLUSTERDOWN") || is("UNBLOCKED");
+    }
+
     boolean isTemporaryRefusal() {
         return isOutdated() || (isRefusal() && TEMPORARY.contains(code()));
     }
@@ -132,7 +137,7 @@ record Reply(@Nullable Object value, @Nullable Throwable error, Delivery deliver
         return false;
     }
 
-    /** With confirmed grants, a master replies UNBLOCKED to commands that it has applied, but cannot confirm. */
+    /** A master replies UNBLOCKED to commands that it has applied, but cannot confirm. */
     boolean mayHaveRun() {
         if (!wasSent()) return false;
         return !isFromServer() || is("UNBLOCKED");

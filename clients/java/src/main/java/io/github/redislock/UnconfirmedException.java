@@ -2,7 +2,7 @@ package io.github.redislock;
 
 import org.jspecify.annotations.Nullable;
 
-/** The commands of {@link Hold#commit} may have run, and a failover can still undo them. */
+/** A commit or a guarded write may have run, and a failover can still undo it. */
 public final class UnconfirmedException extends LockException {
     private static final long serialVersionUID = 1;
 

@@ -60,7 +60,7 @@ import org.jspecify.annotations.NullMarked;
 //   Subscription         receives the messages about grants and losses
 //   Blockers             the connections for requests with BLOCK
 //   Pool                 the connections for one kind of command
-//   Confirmation         whether the master confirms grants
+//   Confirmation         whether the master's replies can wait for a replica
 //   Connection           one connection, which notices silence
 //
 // Lettuce, and helpers

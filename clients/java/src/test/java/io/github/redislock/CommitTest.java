@@ -160,6 +160,7 @@ class CommitTest extends Scene {
         var commit = new Task<>(() -> assertThrows(UnconfirmedException.class, () -> hold.commit(INCREMENT)));
         hold.lost().get();
         assertThrows(UnconfirmedException.class, hold::close);
+        server.call("CLIENT", "KILL", "TYPE", "normal"); // The commit would outlast the pause.
         commit.get();
     }
 
@@ -179,18 +180,18 @@ class CommitTest extends Scene {
     void onlyAFailedWriteSaysThatItMayHaveRun() throws Exception {
         Proxy proxy = closeLater(new Proxy(server.port));
         Hold hold = closeLater(Locks.connect(proxy.uri())).acquire("k", LONG);
-        assertTrue(errorAfterLostReply(proxy, hold, "INCR").contains("INCR got no reply, and may have run"));
-        String ofRead = errorAfterLostReply(proxy, hold, "GET");
+        String ofWrite = errorAfterLostReply(proxy, hold, "INCR", UnconfirmedException.class);
+        assertTrue(ofWrite.contains("INCR may have run"), ofWrite);
+        String ofRead = errorAfterLostReply(proxy, hold, "GET", LockException.class);
         assertTrue(ofRead.contains("GET has failed") && !ofRead.contains("may have run"), ofRead);
     }
 
-    private static String errorAfterLostReply(Proxy proxy, Hold hold, String command) {
+    private static String errorAfterLostReply(Proxy proxy, Hold hold, String command, Class<? extends Throwable> kind) {
         hold.guard("EXISTS", "count"); // opens a connection
         proxy.losesReplyTo.set("LOCK.GUARD");
         Thread.currentThread().interrupt(); // A read would be repeated otherwise.
         try {
-            return assertThrowsExactly(LockException.class, () -> hold.guard(command, "count"))
-                    .getMessage();
+            return assertThrowsExactly(kind, () -> hold.guard(command, "count")).getMessage();
         } finally {
             Thread.interrupted();
         }

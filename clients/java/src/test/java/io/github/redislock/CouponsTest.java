@@ -17,7 +17,7 @@ import org.junit.jupiter.api.Test;
 /** Tests examples/Coupons.java. */
 @NullUnmarked
 class CouponsTest extends Scene {
-    private static final String CONFIRM = "redislock.confirm-grants yes";
+    private static final String CONFIRM = "redislock.confirm-grants yes\nappendonly yes";
 
     /** A master with confirmed grants, and its two replicas. */
     private record Group(Server master, List<Server> replicas) {
