@@ -1,7 +1,7 @@
 """A master with two replicas, whose failover takes no time for an election."""
 
 from servers import Server, eventually
-from setups import HOST, replicate, succeeds, wait_for_link
+from setups import HOST, end_pause, replicate, succeeds, wait_for_link
 from site_under_test import Site
 
 CONFIRMED = "redislock.confirm-grants yes"
@@ -16,7 +16,8 @@ class Group:
 
     def __init__(self, site: Site, setting: str = CONFIRMED) -> None:
         # After a synchronization without a file, a master can hold back its writes for a second.
-        settings = [setting, "repl-diskless-sync no", "hz 100"]
+        settings = [setting, "appendonly yes", "repl-diskless-sync no", "hz 100"]
+        self.is_confirmed = setting == CONFIRMED
         self.old = site.use(*settings)
         self.new = site.add_replica(*settings)
         self.other = site.add_replica(*settings)
@@ -34,6 +35,8 @@ class Group:
         self.new.call("REPLICAOF", "NO", "ONE")
         self.other.call("REPLICAOF", HOST, self.new.port)
         wait_for_link(self.other)
+        if not self.is_confirmed:
+            end_pause(self.new)
         wait_for_grants(self.new)
         self.sentinel.call("SENTINEL", "MONITOR", "main", HOST, self.new.port, 2)
         self.proxy.target = self.new.port

@@ -7,8 +7,10 @@ from contextlib import suppress
 import pytest
 from group import Group
 from proxy import Proxy, Refusals
+from replies import SENTENCES
 from scene import LOSS_TIMEOUT_S, Holder, Settings, ask, count_calls, fake_server, holders, php
 from servers import eventually
+from setups import end_pause
 from site_under_test import Site
 
 each_client = pytest.mark.parametrize("holder", holders("php", "ruby"), ids=str)
@@ -117,6 +119,16 @@ def test_a_commit_that_has_run_is_not_sent_again(site: Site, holder: Holder, top
     assert site.server.call("GET", "{b}:n") == "4"
 
 
+@each_client
+def test_a_guarded_write_is_unconfirmed_after_unblocked(site: Site, holder: Holder) -> None:
+    refusals = Refusals(b"LOCK.GUARD")
+    alice = holder.start(site, site.add_proxy(refusals).port, Settings())
+    ask(alice, "lock b", "held")
+    refusals.begin(SENTENCES["UNBLOCKED"], 1)
+    ask(alice, "guard INCR {b}:n", "unconfirmed")
+    assert refusals.seen == 1
+
+
 def test_a_commit_waits_for_its_replicas(site: Site, suite: str) -> None:
     group = Group(site)
     clients = [holder for holder in holders("php", "ruby") if holder.suite == suite]
@@ -135,6 +147,7 @@ def test_a_commit_waits_for_its_replicas(site: Site, suite: str) -> None:
     group.new.kill()
     group.other.kill()
     eventually("the replicas have gone", lambda: group.old.call("INFO", "replication")["connected_slaves"] == 0)
+    end_pause(group.old)  # One sentinel cannot rule out that a replica was promoted.
     assert all("NOREPLICAS" in message for message in ask_all(f"commit {INCR}", "error"))
     assert int(group.old.call("GET", "{b}:n")) == 2 * len(workers)
 

@@ -79,6 +79,15 @@ def test_a_wait_can_be_longer_than_the_timeout(site: Site, holder: Holder) -> No
     ask(alice, "lock k", "taken")
 
 
+def test_a_write_can_wait_longer_than_the_timeout(site: Site, holder: Holder) -> None:
+    """The server withholds its reply while it waits for a replica."""
+    proxy = site.add_proxy()
+    proxy.slow_after, proxy.delay_s = rb"LOCK\.COMMIT", SHORT_S + 1
+    alice = holder.start(site, proxy.port, Settings(timeout=SHORT_S))
+    ask(alice, "lock k", "held")
+    assert ask(alice, 'commit [["INCR","n"]]', "ok") == "[1]"
+
+
 def test_an_interrupted_command_leaves_no_lock(site: Site, holder: Holder) -> None:
     proxy = site.add_proxy()
     proxy.silent_after = rb"LOCK\.GUARD"

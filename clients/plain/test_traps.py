@@ -249,7 +249,7 @@ def test_lua_keeps_the_digits_of_a_token_only_as_advised(site: Site) -> None:
 
 
 def test_a_shared_connection_gets_one_grant_for_each_round_trip_to_a_replica(site: Site) -> None:
-    assert "a shared connection gets one grant for each round trip to a replica" in PAGE
+    assert "each ACQUIRE and EXTEND takes that trip" in PAGE
     group = Group(site)
     group.proxy.round_trip_s = 0.05
     for replica in group.new, group.other:
