@@ -1,4 +1,4 @@
-"""The four kinds of servers on which most scenarios run. zones.py and production.py have more."""
+"""The four kinds of servers on which most scenarios run. zones.py, defaults.py and production.py have more."""
 
 import signal
 import subprocess
@@ -18,6 +18,7 @@ from tls import TlsProxy
 HOST = "127.0.0.1"
 SLOT = 7629  # of the key `k`, and of all keys that begin with `{k}`
 CONNECT_TIMEOUT_MS = 15_000  # what a user allows whose connections open slowly
+CONFIRMED = "redislock.confirm-grants yes", "appendonly yes"
 
 
 class Wire:
@@ -145,7 +146,7 @@ class Single:
 
 
 class Replicated(Single):
-    """A setup in which the master of `k` has two replicas and confirmed grants."""
+    """A setup in which the master of `k` has replicas. Most have two, and confirmed grants."""
 
     replicas: list[Server]
 
@@ -154,6 +155,9 @@ class Replicated(Single):
         (self.server,) = eventually("a replica is promoted", lambda: list(filter(is_master, self.replicas)))
         self.replicas[self.replicas.index(self.server)] = old
         self.masters[self.masters.index(old)] = self.server
+        self.await_grants()
+
+    def await_grants(self) -> None:
         eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "{k}probe", "harness", 60_000))
         self.server.call("LOCK.RELEASE", "{k}probe", "harness")
 
@@ -190,9 +194,9 @@ class Sentinel(Replicated):
     name = "sentinel"
 
     def build(self) -> None:
-        self.server = self.start("redislock.confirm-grants yes")
+        self.server = self.start(*CONFIRMED)
         follow = f"replicaof {HOST} {self.server.port}"
-        self.replicas = [self.start("redislock.confirm-grants yes", follow) for _ in range(2)]
+        self.replicas = [self.start(*CONFIRMED, follow) for _ in range(2)]
         self.sentinel = self.start(sentinel=True)
         self.masters, self.ports = [self.server], [self.sentinel.port]
         # A stall of the machine would stop the sentinel for 30 s. With the long period, it never demotes an old master.
@@ -402,6 +406,7 @@ class Cluster(Single):
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
         self.server = self.masters[1] = replica
         self.wait_until_known(replica.port, self.masters)
+        end_pause(replica)
         self.wait_until_ready()
 
 
@@ -409,6 +414,12 @@ def succeeds(server: Server, *words: object) -> bool:
     with suppress(redis.ResponseError):
         return bool(server.call(*words))
     return False
+
+
+def end_pause(server: Server) -> None:
+    """Spares a test the pause after a promotion."""
+    for value in "yes", "no":
+        server.call("CONFIG", "SET", "redislock.allow-second-holder", value)
 
 
 def is_master(server: Server) -> bool:
@@ -421,11 +432,11 @@ def has_recovered(server: Server) -> bool:
     return has_link and not info.get("redislock_gap_left_ms") and not info.get("redislock_note_pages")
 
 
-def wait_until_it_knows_all(sentinel: Server) -> None:
+def wait_until_it_knows_all(sentinel: Server, replica_count: int = 2) -> None:
     def knows_all() -> bool:
         replicas = sentinel.call("SENTINEL", "REPLICAS", "main")
         states = [(replica["role-reported"], replica["master-link-status"]) for replica in replicas]
-        return states == [("slave", "ok")] * 2 and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
+        return states == [("slave", "ok")] * replica_count and len(sentinel.call("SENTINEL", "SENTINELS", "main")) == 2
 
     eventually("a sentinel knows the replicas and the other sentinels", knows_all)
 

@@ -20,9 +20,8 @@ from setups import HOST, SLOT, Cluster, Sentinel, Single, succeeds, wait_for_lin
 State = Callable[[Single], AbstractContextManager[None]]
 WRITE = rb"LOCK\.(GUARD|COMMIT)"
 VERBS = "guard", "commit"
-MAY_HAVE_RUN = {"guard": "error", "commit": "unconfirmed"}
-# This outlasts the timeouts of all clients.
-SILENCE_S = 7
+# This outlasts the time that the packages give a write.
+SILENCE_S = 17
 
 
 class Writer:
@@ -69,7 +68,7 @@ class Writer:
     def read(self) -> str:
         return self.worker.read("sent")
 
-    def expect(self, outcome: str, runs: int, seen: str = "") -> None:
+    def expect(self, outcome: str | tuple[str, ...], runs: int, seen: str = "") -> None:
         seen = seen or self.read()
         assert self.runs == runs, f"the write has run {self.runs} times, and the caller got: {seen}"
         assert seen.startswith(outcome), f"expected {outcome!r}, got {seen!r}"
@@ -108,7 +107,8 @@ def test_write_is_repeated_after_a_temporary_refusal(scene: Scene) -> None:
     for code in "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN":
         for verb in VERBS:
             expect_repeat(writer, verb, code, states.get(code))
-    expect_repeat(writer, "guard", "QUARANTINE", None)  # A server that knows the token runs a guard in a quarantine.
+    scene.server.call("CONFIG", "SET", "appendonly", "yes")
+    expect_repeat(writer, "guard", "QUARANTINE", None)  # test_defaults.py has a real one.
     expect_repeat(writer, "commit", "QUARANTINE", replies.in_doubt)
 
 
@@ -142,16 +142,12 @@ def test_write_is_repeated_after_too_many_redirections(scene: Scene, verb: str) 
 
 @pytest.mark.setups("cluster")
 def test_write_while_the_cluster_is_down(scene: Scene) -> None:
+    """A write that waits for its replicas gets the same error."""
     writer = Writer(scene)
-    with writer.begin_in(replies.cluster_down, "commit"):
-        seen = writer.read()
-    writer.expect("unconfirmed", runs=0, seen=seen)
-    with writer.begin_in(replies.cluster_down, "guard"):
-        eventually("the guard fails or is repeated", lambda: writer.tries > 1 or not writer.worker.lines.empty())
-    if writer.tries > 1:  # TypeScript and Java
-        writer.expect("ok", runs=1)
-    else:
-        writer.expect("error", runs=0)
+    for verb in VERBS:
+        with writer.begin_in(replies.cluster_down, verb):
+            seen = writer.read()
+        writer.expect("unconfirmed", runs=0, seen=seen)
 
 
 @pytest.mark.setups("cluster", "single", "sentinel")
@@ -191,21 +187,21 @@ def test_write_that_the_server_refuses_has_not_run(scene: Scene) -> None:
 @pytest.mark.setups("cluster", "single", "sentinel")  # The client of a cluster has the most repeats of its own.
 def test_write_that_may_have_run_is_not_repeated(scene: Scene) -> None:
     writer = Writer(scene)
-    for verb, outcome in MAY_HAVE_RUN.items():
+    for verb in VERBS:
         writer.proxy.lose_replies(WRITE, 1)
         writer.begin(verb)
-        writer.expect(outcome, runs=1)
+        writer.expect("unconfirmed", runs=1)
 
     writer.on_try = lambda words: writer.refusals.left and scene.server.call(*words)
     unknown = "ASKED the server in vain"  # It only begins like a redirection.
-    for verb, outcome in MAY_HAVE_RUN.items():
-        for error in SENTENCES["UNBLOCKED"], replies.INTERNAL_ERROR, *replies.OF_PROXIES, unknown:
+    interruptions = SENTENCES["UNBLOCKED"], SENTENCES["CLUSTERDOWN"]
+    for verb in VERBS:
+        for error in *interruptions, replies.INTERNAL_ERROR, *replies.OF_PROXIES, unknown:
             writer.refusals.begin(error, 1)
             writer.begin(verb)
-            writer.expect(outcome, runs=1)
-    writer.refusals.begin(SENTENCES["CLUSTERDOWN"], 1)
-    writer.begin("commit")
-    writer.expect("unconfirmed", runs=1)
+            # A guard cannot tell the other errors from those of its command.
+            is_clear = verb == "commit" or error in interruptions
+            writer.expect("unconfirmed" if is_clear else ("unconfirmed", "error"), runs=1)
     release(writer.worker)
 
 
@@ -220,7 +216,7 @@ def test_write_that_meets_silence_is_not_repeated(scene: Scene, verb: str) -> No
     eventually("the write runs", lambda: writer.runs)
     time.sleep(SILENCE_S)
     writer.proxy.close(WRITE)  # Rust waits for as long as another connection answers.
-    writer.expect(MAY_HAVE_RUN[verb], runs=1)
+    writer.expect("unconfirmed", runs=1)
 
 
 @pytest.mark.setups("cluster", "single", "sentinel")
@@ -249,9 +245,10 @@ def add_replicas(scene: Scene) -> list[Server]:
     else:
         replicas = [setup.start(f"replicaof {HOST} {scene.server.port}") for _ in range(2)]
     for replica in replicas:
-        replica.call("CONFIG", "SET", "cluster-allow-replica-migration", "no", "redislock.confirm-grants", "yes")
         wait_for_link(replica)
-    scene.server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
+    for server in *replicas, scene.server:
+        server.call("CONFIG", "SET", "cluster-allow-replica-migration", "no", "appendonly", "yes")
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "yes")
     return replicas
 
 

@@ -66,8 +66,9 @@ def expect_no_loss(scene: Scene, worker: Process) -> None:
 
 
 def stop_confirming(scene: Scene) -> None:
+    """An old master then goes on granting, so only the package can leave it."""
     for server in scene.setup.data_servers():
-        server.call("CONFIG", "SET", "redislock.confirm-grants", "no")
+        server.call("CONFIG", "SET", "redislock.confirm-grants", "no", "redislock.allow-second-holder", "yes")
 
 
 def lock_commands(server: Server) -> list[str]:

@@ -6,14 +6,26 @@ from pathlib import Path
 from pages import acl_rules
 from processes import Process
 from servers import RESERVED, Server, eventually, free_port
-from setups import HOST, Cluster, Replicated, Sentinel, is_master, succeeds, wait_for_link, wait_until_it_knows_all
+from setups import (
+    CONFIRMED,
+    HOST,
+    Cluster,
+    Replicated,
+    Sentinel,
+    is_master,
+    succeeds,
+    wait_for_link,
+    wait_until_it_knows_all,
+)
 
 ZONES = "127.0.0.2", "127.0.0.3", "127.0.0.4"
-CONFIRMED = "redislock.confirm-grants yes"
 
 
 class Zones(Replicated):
     """What both setups share. No failover begins by itself, so a busy machine causes none."""
+
+    settings: tuple[str, ...] = CONFIRMED  # of the master of `k` and its replicas
+    replica_zones: tuple[str, ...] = ZONES[1:]
 
     def open_network(self) -> None:
         self.zones: dict[Server, str] = {}
@@ -75,10 +87,10 @@ class SentinelZones(Zones, Sentinel):
 
     def build(self) -> None:
         self.open_network()
-        member = CONFIRMED, "replica-announce-port {gate}"
+        member = *self.settings, "replica-announce-port {gate}"
         self.server = self.start_in(ZONES[0], *member)
         follow = f"replicaof {HOST} {self.public_port(self.server)}"
-        self.replicas = [self.start_in(zone, *member, follow) for zone in ZONES[1:]]
+        self.replicas = [self.start_in(zone, *member, follow) for zone in self.replica_zones]
         self.wait_for_replicas()
         announce = f"sentinel announce-ip {HOST}", "sentinel announce-port {gate}"
         self.sentinels = [self.start_in(zone, *announce, sentinel=True) for zone in ZONES]
@@ -90,7 +102,7 @@ class SentinelZones(Zones, Sentinel):
             sentinel.call("SENTINEL", "DEBUG", "tilt-period", 100, "info-period", 1000)
         self.monitor_anew(self.sentinels)
         for sentinel in self.sentinels:
-            wait_until_it_knows_all(sentinel)
+            wait_until_it_knows_all(sentinel, len(self.replicas))
 
     def monitor_anew(self, sentinels: list[Server]) -> None:
         """Points the sentinels to `server`, as an operator would. Their epochs fall to 0."""
@@ -134,7 +146,7 @@ class SentinelZones(Zones, Sentinel):
         super().heal()
         self.wait_until_named(self.sentinels)
         for sentinel in self.sentinels:
-            wait_until_it_knows_all(sentinel)
+            wait_until_it_knows_all(sentinel, len(self.replicas))
 
 
 class ClusterZones(Zones, Cluster):
@@ -145,23 +157,32 @@ class ClusterZones(Zones, Cluster):
     def build(self) -> None:
         self.open_network()
         self.bus_ports: dict[Server, int] = {}
-        self.server = self.start_node(ZONES[0], CONFIRMED)
+        self.server = self.start_node(ZONES[0], *self.settings)
         self.masters = [self.start_node(ZONES[1]), self.server, self.start_node(ZONES[2])]
-        self.replicas = [self.start_node(zone, CONFIRMED) for zone in ZONES[1:]]
+        self.replicas = [self.start_node(zone, *self.settings) for zone in self.replica_zones]
         self.assign_slots()
-        for number, node in enumerate(self.started):
-            for other in self.started[:number]:
-                node.call("CLUSTER", "MEET", HOST, self.public_port(other), self.bus_ports[other])
+        for node in self.started:
+            self.meet_all(node)
         for replica in self.replicas:
             self.attach(replica)
+        replicas = self.replicas + self.add_other_replicas()
 
         def knows_replicas(node: Server) -> bool:
-            return str(node.call("CLUSTER", "NODES")).count("slave ") == 2
+            return str(node.call("CLUSTER", "NODES")).count("slave ") == len(replicas)
 
         eventually("all nodes know the replicas", lambda: all(map(knows_replicas, self.started)))
         eventually("a grant is confirmed", lambda: succeeds(self.server, "LOCK.ACQUIRE", "{k}probe", "harness", 1))
         self.ports = [self.public_port(self.server), *map(self.public_port, self.masters[::2])]
         self.arguments["setup"] = "cluster"
+
+    def meet_all(self, node: Server) -> None:
+        """Introduces the node to those that were started before it."""
+        for other in self.started[: self.started.index(node)]:
+            node.call("CLUSTER", "MEET", HOST, self.public_port(other), self.bus_ports[other])
+
+    def add_other_replicas(self) -> list[Server]:
+        """Returns the replicas of the other masters."""
+        return []
 
     def start_node(self, zone: str, *settings: str) -> Server:
         bus, bus_gate = self.reserve_port(), self.reserve_port()
