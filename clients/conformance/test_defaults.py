@@ -33,11 +33,16 @@ def count(server: Server, key: str) -> int:
     return int(server.call("GET", key) or 0)
 
 
+def writer(scene: Scene) -> Process:
+    """In a cluster, Go's writes have only the ReadTimeout, which its worker takes from this argument."""
+    return scene.worker(connect_timeout=15_000) if scene.setup.arguments["setup"] == "cluster" else scene.worker()
+
+
 @pytest.mark.setups("one-replica", "two-replicas", "three-and-three")
 @pytest.mark.parametrize("verb", VERBS)
 def test_write_is_done_when_a_replica_vanishes(scene: Scene, verb: str) -> None:
     """The second write finds the replica late, so it gets QUARANTINE, and is repeated."""
-    worker = scene.worker()
+    worker = writer(scene)
     acquire(worker)
     setup_of(scene).replicas[0].freeze()
     worker.send(f"send {verb} INCR {{k}}count")
@@ -54,7 +59,7 @@ def test_write_is_done_when_a_replica_vanishes(scene: Scene, verb: str) -> None:
 def test_write_outlasts_the_longest_wait_for_a_replica(scene: Scene, verb: str) -> None:
     proxy = scene.setup.reroute()
     proxy.slow_after, proxy.delay_s = rb"LOCK\.(GUARD|COMMIT)", WITHHELD_S
-    worker = scene.worker()
+    worker = writer(scene)
     acquire(worker)
     send(worker, f"{verb} INCR {{k}}count", "ok")
     assert count(scene.server, "{k}count") == 1
@@ -64,7 +69,7 @@ def test_write_outlasts_the_longest_wait_for_a_replica(scene: Scene, verb: str) 
 @pytest.mark.timed
 def test_short_lease_passes_the_replies_that_wait_for_a_replica(scene: Scene) -> None:
     """A write and the extension of a long lease are under way when the replica vanishes."""
-    worker = scene.worker()
+    worker = writer(scene)
     acquire(worker, key="{k}long")
     scene.provoke_extension("{k}long")
     owner = scene.hold("{k}long")["owner"]
