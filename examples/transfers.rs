@@ -173,7 +173,7 @@ fn try_transfer(
     if let Some(token) = token {
         let token = token.to_string();
         let guard = ["LOCK.GUARD", &from_lock, &token];
-        // A failover can lose a guarded write. 5 counts the words of the MSET.
+        // 5 counts the words of the MSET.
         let commit = ["LOCK.COMMIT", &from_lock, &token, "5"];
         move_coin(connection, &guard, &commit, &from, &to)?;
     }

@@ -1,4 +1,4 @@
-//! What a replica tells its master by itself: its standing, and its goodbye.
+//! Sends a replica's standing and its goodbye to its master.
 //!
 //! A master listens only just after a replica has come or gone. So a replica first closes its link.
 

@@ -18,7 +18,7 @@ const COOLDOWN_MS: u64 = 600_000;
 
 const TURN: Duration = Duration::from_millis(100);
 
-/// What a client asks for.
+/// The kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Commit,

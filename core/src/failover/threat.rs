@@ -6,6 +6,6 @@
 pub struct Threat {
     /// The value of `redislock_one_holder`.
     pub verdict: &'static str,
-    /// What an operator must do.
+    /// The step with which an operator ends the threat.
     pub cure: &'static str,
 }

@@ -1,4 +1,4 @@
-//! What a master says to its replicas when one of them comes online, and what they say back. Each
+//! A master's messages to its replicas when one of them comes online, and their replies. Each
 //! text begins with a tag, so that a reader of the other messages ignores it. Fields and variants of
 //! later releases come last.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 const TAG: &[u8] = b"succession:";
 
-/// What a master propagates to its replicas. One transaction has the greeting and all pages.
+/// A message from a master to its replicas. One transaction has the greeting and all pages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Notice {
     /// Replaces the replica's forgotten holds with those of the pages that follow.
@@ -28,7 +28,7 @@ pub enum Notice {
     Forgotten(Vec<[u64; ENTRY_WORDS]>),
 }
 
-/// What a replica sends to its master.
+/// A message from a replica to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Remark {
     /// The replica has been a master.
@@ -51,7 +51,7 @@ pub struct Testimony {
     pub forgotten: Millis,
 }
 
-/// What a replica is good for.
+/// A replica's report on whether its master should count it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// False with `replica-priority 0`.

@@ -29,7 +29,7 @@ pub struct Progress {
 pub(crate) struct Counted {
     /// Since when each counted replica is late.
     replicas: BTreeMap<Address, Option<BootTime>>,
-    /// What replicas have said about themselves since the latest arrival.
+    /// The standings that replicas have reported since the latest arrival.
     standings: BTreeMap<Address, Standing>,
     /// The offset of the master at the beginning of this period.
     mark: u64,

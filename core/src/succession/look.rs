@@ -1,4 +1,4 @@
-//! What a master sees of its replicas and witnesses, about twice a second.
+//! A master's view of its replicas and witnesses, taken about twice a second.
 
 use crate::time::Millis;
 use serde::{Deserialize, Serialize};

@@ -15,7 +15,7 @@ pub(super) const MARGIN: Millis = Millis::new(2_000);
 /// No setting lets an old master grant for this long, so such a time stands for no end.
 const YEAR: Millis = Millis::new(365 * 24 * 3_600_000);
 
-/// What a server knows at its promotion.
+/// The facts that a server knows at its promotion.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Promotion {
     /// The stream of the old master, and how much of it this server has.

@@ -1,4 +1,4 @@
-//! What a former master can tell its successor: how long the leases last that the successor lacks.
+//! Lets a former master tell its successor how long the leases last that the successor lacks.
 //! After a planned failover, there are none.
 
 use super::pause::MARGIN;

@@ -21,7 +21,7 @@ pub enum Fault {
     LostCommit(u64),
 }
 
-/// What a positive reply means to its client.
+/// The meaning of a positive reply to its client.
 #[derive(Clone, Copy)]
 enum Promise {
     Lease { key: usize, owner: u64, until_ms: u64 },

@@ -39,7 +39,7 @@ pub struct Observers {
     master: usize,
 }
 
-/// What one server sees of the witnesses.
+/// One server's view of the witnesses.
 pub struct View {
     node_timeout: Option<Millis>,
     subscribers: usize,
