@@ -184,7 +184,8 @@ impl Watch {
     /// Forgets a replica that has promised to grant nothing if it is promoted behind our back.
     pub fn on_goodbye(&mut self, address: Address) {
         // `reporting` stays, so that this replica cannot return in place of a promoted one.
-        if self.replicas.remove(&address).is_some() && self.replicas.is_empty() {
+        self.replicas.remove(&address);
+        if self.replicas.is_empty() {
             *self = Self::anew();
         }
     }

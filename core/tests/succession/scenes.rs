@@ -333,3 +333,15 @@ fn a_master_restarts_without_waiting_for_a_replica_that_has_said_goodbye() {
     group.nodes[1].delay_ms = MINUTE;
     assert!(group.stop_ms(0, MINUTE) < 3_000);
 }
+
+#[test]
+fn a_goodbye_counts_although_the_master_has_not_yet_seen_the_replica_report() {
+    let mut group = Group::new(0, Observers::sentinels(3), None);
+    group.nodes.push(Node::default());
+    group.start(1, false);
+    group.follow(1, 0);
+    group.pass(200);
+    group.exit(1);
+    group.stop_sentinels(3);
+    assert_eq!(group.stop_ms(0, MINUTE), 0);
+}
