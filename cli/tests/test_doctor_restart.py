@@ -47,6 +47,8 @@ def test_forgotten_holds(site: Site, cause: str, cure: str) -> None:
 def test_a_lock_that_a_replica_takes_for_evicted_is_no_finding(site: Site) -> None:
     master = site.use(*GOOD)
     replica = site.add_replica(*GOOD, "maxmemory 1gb", "maxmemory-policy allkeys-lru")
+    # The master's greeting replaces the replica's forgotten holds.
+    eventually("the master has greeted the replica", lambda: field(master, "counted_replicas"))
     master.call("LOCK.ACQUIRE", "k", "alice", LEASE_MS)
     master.call("DEL", "k")
     eventually("the replica counts it", lambda: field(replica, "forgotten"))

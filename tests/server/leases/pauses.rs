@@ -36,6 +36,7 @@ fn leases_may_expire_during_a_failover() {
     eventually("the roles change", || (on_replica.info("role") == "master").then_some(()));
     eventually("all short leases expire", || (on_replica.number("DBSIZE") == 1).then_some(()));
     assert_eq!(on_replica.fence("kept"), Some(kept));
+    on_replica.wait_for("redislock_quarantine_cause", "none");
     assert!(on_replica.acquired("new", "bob", 60_000) > kept);
     master.assert_healthy();
     replica.assert_healthy();

@@ -93,6 +93,7 @@ fn waiters_keep_their_order_when_two_servers_swap_their_roles_twice() {
                 && on_first.text("INFO replication").contains("master_link_status:up");
             is_swapped.then_some(())
         });
+        on_second.wait_for("redislock_quarantine_cause", "none");
         std::mem::swap(&mut on_first, &mut on_second);
     }
     first.forget_tokens();

@@ -77,6 +77,7 @@ fn after_two_failovers_a_session_has_only_its_lease() {
     eventually("the first server follows", || {
         at.client.text("INFO replication").contains("master_link_status:up").then_some(())
     });
+    on_second.wait_for("redislock_quarantine_cause", "none");
     at.check("alice: CLOSE");
     on_second.say("FAILOVER TIMEOUT 20000");
     at.check(
