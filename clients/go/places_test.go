@@ -179,6 +179,9 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 			ctx := lock(t, t.Context(), mutex)
 			before := p.real.calls(t, "lock.extend")
 			eventually(t, "the lease is extended", func() bool { return p.real.calls(t, "lock.extend") >= before+2 })
+			if way.warning != "" { // After the release, both connections would agree.
+				eventually(t, "the package warns", func() bool { return logged(way.warning) > 0 })
+			}
 			check(t, locks.Guard(ctx, "{key}", mutex.Token(), "INCR", count).Err())
 			_, err := locks.Commit(ctx, "{key}", mutex.Token(), [][]any{{"INCR", count}})
 			check(t, err)
@@ -189,7 +192,9 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 				t.Errorf("two writes have counted to %q", counted)
 			}
 			if way.warning != "" {
-				eventually(t, "the package warns once", func() bool { return logged(way.warning) == 1 })
+				if warnings := logged(way.warning); warnings != 1 {
+					t.Error(warnings, " warnings")
+				}
 				return
 			}
 			if warnings := logged(disagreement) + logged("could not be extended"); warnings > 0 {
