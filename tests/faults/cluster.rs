@@ -15,6 +15,10 @@ use std::time::Duration;
 /// How long the test waits for a planned failover before it sends CLUSTER FAILOVER again.
 pub const FAILOVER_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// A new master's tokens are this far ahead of its clock. If a slot moves off that master meanwhile,
+/// a free lock can get a smaller token, as docs/GUARANTEES.md says.
+const LEAD_OF_TOKENS: Duration = Duration::from_secs(2);
+
 pub const HABITS: Habits = Habits { keys: 6, locks_pairs: false, ..USUAL };
 
 struct Cluster {
@@ -169,6 +173,9 @@ fn run(mut cluster: Cluster, trials: u64, faults: &[Fault], aimed: Fault, promis
         let slot = cluster.slot(campaign.random.u32(..HABITS.keys));
         cluster.inject(fault, slot, &mut campaign);
         await_health(&cluster.servers);
+        if !matches!(fault, Fault::MoveSlot | Fault::MoveWholeSlot) {
+            pass(LEAD_OF_TOKENS);
+        }
         clients.await_grants();
     }
     let grants = clients.stop();
@@ -186,7 +193,10 @@ fn slots_move_while_locks_are_held() {
 #[test]
 fn with_quarantine_no_cluster_failover_gives_a_lock_to_two_clients() {
     use Fault::*;
-    let cluster = Cluster::start(1, &["redislock.quarantine yes", "redislock.max-ttl-ms 400"]);
+    let cluster = Cluster::start(
+        1,
+        &["min-replicas-max-lag 2", "redislock.quarantine yes", "redislock.max-ttl-ms 400"],
+    );
     let faults = [PlannedFailover, Takeover, MasterDies, MasterStops, MoveSlot, MoveWholeSlot];
     run(cluster, 3, &faults, Takeover, &Rule::OF_FAILOVERS);
 }
