@@ -221,7 +221,7 @@ func TestConfirmedGrants(t *testing.T) {
 			t.Error(ok, err)
 		}
 	}
-	waiter, granted := rs.NewMutex("key", redsync.WithRetryDelay(time.Hour)), make(chan error)
+	waiter, granted := rs.NewMutex("key", patient, redsync.WithRetryDelay(time.Hour)), make(chan error)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	go func() { granted <- waiter.LockContext(ctx) }() // asks between two tries only if it knows its position
