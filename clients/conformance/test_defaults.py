@@ -90,6 +90,9 @@ class Failover:
         self.old = scene.server
         self.granted_until = 0.0
         self.waiter = scene.worker("{k}late")
+        # Until its first connection, a package waits out no outage.
+        acquire(self.waiter, key="{k}first")
+        release(self.waiter)
         self.holder = scene.worker()
         acquire(self.holder, ttl=ttl)
         for verb in VERBS:
