@@ -1,12 +1,13 @@
 //! Carries out the rules of `crate::succession`: looks, greetings, and what outlasts an exit.
 
 use super::state::Engine;
-use crate::formats::greetings::{Notice, Remark};
+use crate::formats::greetings::{Notice, Remark, Stream};
 use crate::formats::lease_file::Entry;
 use crate::formats::peers_file::Peers;
 use crate::output::Effect;
 use crate::succession::look::Look;
-use crate::succession::reign::{Ends, Reign, Stream};
+use crate::succession::pause::MARGIN;
+use crate::succession::reign::{Ends, Reign};
 use crate::succession::watch::{Watch, Watcher};
 use crate::time::{BootTime, Now};
 
@@ -191,7 +192,8 @@ impl Engine {
                 .max(self.role.crash_until)
                 .unwrap_or_default(),
         };
-        succession.reign = Some(Reign::new(stream, &succession.sent, ends, usual_end));
+        succession.reign =
+            Some(Reign::new(stream, &succession.sent, ends, usual_end.after(MARGIN)));
     }
 
     /// Returns whether the caller must send [`SuccessionEvent::Look`] at its next opportunity.

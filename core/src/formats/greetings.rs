@@ -5,12 +5,26 @@
 use super::encode;
 use super::lease_file::ENTRY_WORDS;
 use crate::succession::look::Address;
-use crate::succession::reign::Stream;
 use crate::time::Millis;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 const TAG: &[u8] = b"succession:";
+
+/// A place in a replication stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stream {
+    pub(crate) id: u64,
+    pub(crate) offset: u64,
+}
+
+impl Stream {
+    /// Returns the place after `offset` bytes of the stream with this replication ID.
+    pub fn new(id: &[u8], offset: u64) -> Self {
+        Self { id: xxh3_64(id), offset }
+    }
+}
 
 /// A message from a master to its replicas. One transaction has the greeting and all pages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

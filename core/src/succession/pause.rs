@@ -3,15 +3,14 @@
 //! First the old master can still grant locks. Then the leases must end that it has granted without
 //! a replica.
 
-use super::reign::Stream;
 use super::watch::{PATIENCE, SPREAD, patience_in_cluster};
-use crate::formats::greetings::Testimony;
+use crate::formats::greetings::{Stream, Testimony};
 use crate::formats::lease_file::Waits;
 use crate::settings::Settings;
 use crate::time::{BootTime, Millis};
 
 /// A margin for clocks that run at different speeds, and for messages on their way.
-pub(super) const MARGIN: Millis = Millis::new(2_000);
+pub(crate) const MARGIN: Millis = Millis::new(2_000);
 /// No setting lets an old master grant for this long, so such a time stands for no end.
 const YEAR: Millis = Millis::new(365 * 24 * 3_600_000);
 

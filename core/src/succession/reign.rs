@@ -1,25 +1,9 @@
 //! Lets a former master tell its successor how long the leases last that the successor lacks.
 //! After a planned failover, there are none.
 
-use super::pause::MARGIN;
-use crate::formats::greetings::Testimony;
+use crate::formats::greetings::{Stream, Testimony};
 use crate::time::{BootTime, Millis, Now};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
-
-/// A place in a replication stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stream {
-    id: u64,
-    pub(crate) offset: u64,
-}
-
-impl Stream {
-    /// Returns the place after `offset` bytes of the stream with this replication ID.
-    pub fn new(id: &[u8], offset: u64) -> Self {
-        Self { id: xxh3_64(id), offset }
-    }
-}
 
 /// Which offsets a replica must reach to have all that this master has sent. The master's own offset
 /// would ask for too much, because it grows even while writes are paused.
@@ -103,13 +87,13 @@ pub(crate) struct SavedReign {
 
 impl Reign {
     /// Returns the reign of a master, for whose present `stream` the caller has updated `sent`. Any
-    /// successor still waits at the time `successors_wait_until`, apart from a margin.
-    pub fn new(stream: Stream, sent: &Sent, ends: Ends, successors_wait_until: BootTime) -> Self {
+    /// successor waits at least until `valid_until`.
+    pub fn new(stream: Stream, sent: &Sent, ends: Ends, valid_until: BootTime) -> Self {
         Self {
             stream: Stream { offset: sent.holds, ..stream },
             greeting: sent.greeting.unwrap_or(u64::MAX),
             ends,
-            valid_until: successors_wait_until.after(MARGIN),
+            valid_until,
             downtime: Millis::ZERO,
         }
     }
