@@ -14,11 +14,11 @@ from setups import is_master, succeeds
 from zones import SentinelZones
 
 DEFAULT_TTL = 30_000
-# This is shorter than the wait for a replica that has vanished.
+# A lease with this ttl would expire while the server waits for a replica that has vanished.
 SHORT_TTL = 2_000
-# The server withholds a reply for up to 10 s. A busy machine may add the rest.
+# The server withholds a reply for up to 10 s. The test delays it by less, because a busy machine adds time.
 WITHHELD_S = 8
-# The pause after an unplanned failover lasts at least 30 s.
+# The limit for a planned failover. After an unplanned one, the pause lasts at least 30 s.
 BRIEF_PAUSE_S = 15
 POSSIBLE_RUNS = {"ok": [1], "unconfirmed": [0, 1], "error": [0]}
 VERBS = "commit", "guard"
@@ -90,7 +90,7 @@ class Failover:
         self.old = scene.server
         self.granted_until = 0.0
         self.waiter = scene.worker("{k}late")
-        # Until its first connection, a package waits out no outage.
+        # A package that has never connected fails at once in an outage, so connect it now.
         acquire(self.waiter, key="{k}first")
         release(self.waiter)
         self.holder = scene.worker()
