@@ -58,7 +58,7 @@ pub fn on_load(ctx: Context<'_>, content: &complete_file::Content, complete_toke
     FACTS.with(|facts| facts.previous_run = Some(previous_run));
     inform(FileEvent::Missing);
     // After MODULE LOAD, no data follows.
-    if ctx.server_info(c"clients", c"connected_clients").is_some_and(|it| it != "0") {
+    if ctx.has_started() {
         start(ctx);
     }
 }

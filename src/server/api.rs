@@ -242,6 +242,11 @@ impl<'call> Context<'call> {
         }
     }
 
+    /// Returns whether a client has sent MODULE LOAD. Only makes sense while the module loads.
+    pub fn has_started(self) -> bool {
+        self.server_info(c"clients", c"connected_clients").is_some_and(|it| it != "0")
+    }
+
     /// Opens a key. The key does not have to exist.
     pub fn open(self, name: Name<'_>, access: Access) -> Key<'call> {
         let mode = match access {

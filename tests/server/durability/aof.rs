@@ -27,11 +27,17 @@ fn a_truncated_file_restores_an_earlier_state() {
         moments.push((length, client.text("DEBUG DIGEST")));
     }
     let file = fs::read(&path).expect("an AOF file");
+    // A start that truncates the AOF also rewrites it.
+    let folder = path.parent().expect("a folder");
+    let paths = fs::read_dir(folder).expect("a folder").map(|it| it.expect("a file").path());
+    let originals = Vec::from_iter(paths.map(|it| (fs::read(&it).expect("a file"), it)));
     for pair in moments.windows(2) {
         let (start, before) = &pair[0];
         let (end, _) = &pair[1];
         for length in [*start, start + 1, (start + end) / 2, end - 1] {
             server.kill();
+            fs::remove_dir_all(folder).and_then(|()| fs::create_dir(folder)).expect("a folder");
+            originals.iter().for_each(|(bytes, path)| fs::write(path, bytes).expect("a file"));
             fs::write(&path, &file[..length]).expect("an AOF file");
             // With the lease file, the server would correct that state.
             fs::remove_file(server.lease_file()).expect("a lease file");

@@ -10,4 +10,6 @@ mod loading;
 mod persistence;
 mod quarantine;
 mod rdb;
+mod starts;
 mod tokens;
+mod truncation;
