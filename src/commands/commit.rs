@@ -11,7 +11,7 @@
 
 use super::arguments::{Arguments, KEY};
 use super::guarded::Confirmed;
-use super::{dispatch, guarded, plain};
+use super::{dispatch, guarded, plain, replay};
 use crate::cluster::{slot_of, unused_key_in};
 use crate::error::{Error, Guarded};
 use crate::permission::{permission, permission_at_any_size};
@@ -82,6 +82,9 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     let flags = ctx.flags();
     if footprint.has_write && flags.is_out_of_memory() {
         check_permission(permission(ctx, &[lock]))?;
+    }
+    if footprint.has_write {
+        replay::check(ctx, Guarded::Commit, &commands)?;
     }
     guarded::check_quarantine()?;
     let at = guarded::check_token(ctx, lock, token)?;

@@ -6,7 +6,7 @@
 
 use super::arguments::{Arguments, KEY};
 use super::guarded::Confirmed;
-use super::{dispatch, guarded, plain};
+use super::{dispatch, guarded, plain, replay};
 use crate::error::{Error, Guarded};
 use crate::permission::permission_at_any_size;
 use crate::server::api::Access;
@@ -58,6 +58,7 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     };
     check_keys(ctx, key, words, access)?;
     if access == Access::Write {
+        replay::check(ctx, Guarded::Guard, &[words])?;
         guarded::check_quarantine()?;
     }
     let at = guarded::check_token(ctx, key, token)?;

@@ -1,4 +1,4 @@
-//! Checks the ACL permissions of the client that has sent the current command.
+//! Checks ACL permissions, mostly those of the client that has sent the current command.
 
 use super::api::{Context, Name, OK, OwnedName, server};
 use super::call::NO_USER;
@@ -38,14 +38,39 @@ fn check_with_database() -> Option<CheckPermissions> {
 
 /// A user of the server's ACL. It is `None` for a user that another module has created, because the
 /// server cannot find that user by its name.
-struct User(Option<NonNull<raw::RedisModuleUser>>);
+pub struct User(Option<NonNull<raw::RedisModuleUser>>);
 
 impl User {
+    pub fn named(name: Name<'_>) -> Self {
+        // SAFETY: `Name` guarantees a valid string.
+        Self(NonNull::new(unsafe { server!(RedisModule_GetModuleUserFromUserName)(name.as_ptr()) }))
+    }
+
+    /// Returns whether the rules plainly allow each command on each key. That is much faster than a
+    /// check of several commands, because the server keeps the text of the rules.
+    pub fn has_all_rights(&self) -> bool {
+        // SAFETY: the module looks up all API functions before any of its other code runs.
+        let describe = unsafe { raw::RedisModule_GetModuleUserACLString };
+        let (Some(user), Some(describe)) = (self.0, describe) else { return false };
+        // SAFETY: the user is valid. The server returns a string of its own, which this function
+        // frees after its last use.
+        unsafe {
+            let rules = describe(user.as_ptr());
+            let mut words = Name::from_raw(rules).bytes().rsplit(|byte| *byte == b' ');
+            let has_all = words.next() == Some(b"+@all")
+                && words.find(|word| !matches!(*word, b"&*" | b"resetchannels" | b"alldbs"))
+                    == Some(b"~*");
+            server!(RedisModule_FreeString)(std::ptr::null_mut(), rules);
+            has_all
+        }
+    }
+
     fn passes(&self, check: impl FnOnce(*mut raw::RedisModuleUser) -> c_int) -> bool {
         self.0.is_some_and(|user| check(user.as_ptr()) == OK)
     }
 
-    fn may_run(&self, db: u32, command: &[Name<'_>]) -> bool {
+    /// The command must have the right number of arguments.
+    pub fn may_run(&self, db: u32, command: &[Name<'_>]) -> bool {
         let (Ok(db), Ok(count)) = (c_int::try_from(db), c_int::try_from(command.len())) else {
             return false;
         };
@@ -157,9 +182,9 @@ impl Context<'_> {
         // SAFETY: `Context` guarantees a valid pointer. The server allocates `name`, and this
         // function frees it.
         let user = unsafe {
-            let user = server!(RedisModule_GetModuleUserFromUserName)(name.as_ptr());
+            let user = User::named(Name::from_raw(name.as_ptr()));
             server!(RedisModule_FreeString)(self.as_ptr(), name.as_ptr());
-            User(NonNull::new(user))
+            user
         };
         Some(ask(&user))
     }

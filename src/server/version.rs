@@ -43,6 +43,17 @@ impl Version {
         self.product == Product::Valkey
     }
 
+    /// Returns whether a start runs the AOF's transactions with the rights of the user `default`.
+    pub fn loads_aof_as_default(self) -> bool {
+        match (self.product, self.number) {
+            (Product::Redis, number) => number < [8, 4, 4],
+            (Product::Valkey, [8, 0, patch]) => patch < 11,
+            (Product::Valkey, [8, 1, patch]) => patch < 10,
+            (Product::Valkey, [9, 0, patch]) => patch < 6,
+            (Product::Valkey, number) => number < [9, 1, 2],
+        }
+    }
+
     /// Returns whether this minor version is newer than all tested versions of its product.
     pub fn is_newer(self) -> bool {
         let [major, minor, _] = self.number;

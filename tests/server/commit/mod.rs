@@ -4,6 +4,7 @@
 mod access;
 mod blocked;
 mod cluster;
+mod default_user;
 mod limits;
 mod replies;
 

@@ -1,0 +1,78 @@
+//! Refuses a write that the next start would drop.
+//!
+//! Older servers load the AOF's transactions with the rights of the user `default`, and skip each
+//! command that this user may not run. Even a single write becomes a transaction if its key has
+//! just expired.
+
+use super::{guarded, plain};
+use crate::error::{Error, Guarded};
+use crate::server::acl::User;
+use crate::server::api::{Access, Flags, OwnedName};
+use crate::server::{Context, Name};
+
+/// The server can store these beside any write. In such a form, `K` stands for the write's key.
+const BESIDE_EACH_WRITE: &[&str] = &["SELECT 0", "DEL K", "UNLINK K"];
+
+/// Fails unless the next start would run all writes among these commands.
+#[inline]
+pub fn check(ctx: Context<'_>, by: Guarded, commands: &[&[Name<'_>]]) -> Result<(), Error> {
+    if !ctx.version().loads_aof_as_default() || !Flags::of_server().has_aof() {
+        return Ok(());
+    }
+    let user = User::named(OwnedName::new(b"default").name());
+    if user.has_all_rights() {
+        return Ok(());
+    }
+    match commands.iter().find_map(|command| dropped(ctx, &user, command)) {
+        Some(command) => Err(Error::LimitedDefault { by, command }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the name of a command that the AOF can get for this one, and that the user may not run.
+#[cold]
+fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String> {
+    if plain::access_of(command.iter().map(|word| word.bytes())) != Some(Access::Write) {
+        return None;
+    }
+    // An invalid command only gets its error.
+    let key = *guarded::keys_of(ctx, command).ok()?.first()?;
+    let name = command[0].bytes().to_ascii_uppercase();
+    if !user.may_run(ctx.db(), command) {
+        return Some(String::from_utf8_lossy(&name).into_owned());
+    }
+    let mut forms = stored_forms(&name).iter().chain(BESIDE_EACH_WRITE);
+    forms.find_map(|form| {
+        let word = |word: &str| if word == "K" { key.bytes() } else { word.as_bytes() }.to_vec();
+        let words: Vec<_> = form.split(' ').map(|it| OwnedName::new(&word(it))).collect();
+        let words: Vec<_> = words.iter().map(OwnedName::name).collect();
+        let name = form.split(' ').next()?;
+        let is_dropped = !user.may_run(ctx.db(), &words) && ctx.has_command(name.as_bytes());
+        is_dropped.then(|| name.to_owned())
+    })
+}
+
+/// Returns what a server with this fault can store in place of a command. Newer servers have no
+/// such fault, so this list does not grow.
+fn stored_forms(name: &[u8]) -> &'static [&'static str] {
+    match name {
+        b"EXPIRE" | b"EXPIREAT" | b"PEXPIRE" => &["PEXPIREAT K 0"],
+        b"GETEX" => &["PEXPIREAT K 0", "PERSIST K"],
+        b"GETSET" | b"INCRBYFLOAT" | b"PSETEX" | b"SETEX" => &["SET K 0"],
+        b"GEOADD" => &["ZADD K 0 0"],
+        b"LMPOP" => &["LPOP K", "RPOP K"],
+        b"SPOP" => &["SREM K 0"],
+        b"ZMPOP" => &["ZPOPMIN K", "ZPOPMAX K"],
+        b"XAUTOCLAIM" | b"XCLAIM" => {
+            &["XCLAIM K 0 0 0 0", "XGROUP SETID K 0 0", "XGROUP CREATECONSUMER K 0 0"]
+        }
+        b"HINCRBYFLOAT" => {
+            &["HSET K 0 0", "HSETEX K FIELDS 1 0 0", "HPEXPIREAT K 0 FIELDS 1 0", "HDEL K 0"]
+        }
+        b"HGETEX" => &["HPEXPIREAT K 0 FIELDS 1 0", "HPERSIST K FIELDS 1 0", "HDEL K 0"],
+        b"HEXPIRE" | b"HEXPIREAT" | b"HPEXPIRE" => &["HPEXPIREAT K 0 FIELDS 1 0", "HDEL K 0"],
+        // A field can have expired.
+        [b'H', ..] => &["HDEL K 0"],
+        _ => &[],
+    }
+}
