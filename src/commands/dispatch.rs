@@ -6,11 +6,13 @@ use crate::data_type::lock_under;
 use crate::effects::{self, OpenKey, Origin};
 use crate::error::Error;
 use crate::permission::permission;
-use crate::server::api::{Access, OtherType, OwnedName};
+use crate::server::api::{Access, OtherType, OwnedName, is_write_paused};
 use crate::server::call::Permission;
 use crate::server::{Context, Key, Name, Reply};
 use crate::{deferred, reply, state};
-use redis_lock_core::{BootTime, Event, KeyRef, Now, Refusal, Reply as EngineReply, WaitsFor};
+use redis_lock_core::{
+    BootTime, Engine, Event, KeyRef, Now, Refusal, Reply as EngineReply, WaitsFor,
+};
 use smallvec::SmallVec;
 
 /// The keys of a command.
@@ -40,6 +42,10 @@ impl<'call> Target<'call> {
     ) -> Result<(), Error> {
         if !state::is_master() {
             return Err(Error::ReadOnly);
+        }
+        // After CLIENT PAUSE in the same transaction, Valkey would keep the change from the replicas.
+        if is_write_paused() {
+            return Err(Error::Paused);
         }
         self.open(ctx, names, Access::Write)?;
         let has_missing = names.len() > 1 && self.keys.iter().any(|key| key.lock.is_none());
@@ -137,7 +143,12 @@ pub fn run(
     event: Event<'_>,
     review: impl FnOnce(&mut EngineReply),
 ) -> Result<Reply, Error> {
-    state::step_then(now, event, |output| {
+    // Asking the server takes time, and only waiters can be harmed.
+    let is_in_script = state::read(Engine::has_any_waiter) && ctx.flags().is_called();
+    if is_in_script {
+        state::inform_at(now, Event::InScript(true));
+    }
+    let reply = state::step_then(now, event, |output| {
         // Block the client before `carry_out` runs, because the effects may include its reply.
         let at_once = if output.reply.comes_later() { deferred::block(ctx) } else { Ok(None) };
         effects::carry_out(ctx, now, target.opened(), output, Origin::Here);
@@ -146,7 +157,11 @@ pub fn run(
         }
         review(&mut output.reply);
         Ok(reply::to_client(&output.reply))
-    })?
+    });
+    if is_in_script {
+        state::inform_at(now, Event::InScript(false));
+    }
+    reply?
 }
 
 /// Returns an error if the master may lack a hold that notes will bring back. A token that is not live

@@ -224,6 +224,11 @@ impl Engine {
         self.locks.table().len()
     }
 
+    /// Returns whether anybody waits for a lock.
+    pub fn has_any_waiter(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
     /// Returns the number of connections that wait for a lock.
     pub fn waiting_connections(&self) -> usize {
         self.connections.waiting()

@@ -96,9 +96,18 @@ impl World {
         targets
     }
 
+    fn set_in_script(&mut self, is_in_script: bool) {
+        if self.naive.is_in_script != is_in_script {
+            self.naive.is_in_script = is_in_script;
+            self.master.step(self.now, Event::InScript(is_in_script));
+        }
+    }
+
     /// Passes the request of a client to the master and to the naive model, and compares them.
     fn send(&mut self, index: usize, request: &Request) -> (Reply, Vec<Seen>) {
         self.naive.has_retired = self.settings.retire && self.master.engine.locks() == 0;
+        // A request without a connection can also come from a transaction.
+        self.set_in_script(request.client.is_none() && self.steps.is_multiple_of(2));
         let (reply, effects) = self.master.send(self.now, request);
         self.log(&(request, &reply, &effects));
         self.prepare(&effects);
@@ -111,6 +120,7 @@ impl World {
         };
         self.deadlocks += u64::from(deadlock.is_some());
         let expected = self.naive.request(request, deadlock);
+        self.set_in_script(false);
         assert_eq!(reply, expected, "the reply (left: engine, right: rules)");
         if reply.comes_later() {
             self.clients[index].state = State::Waits;

@@ -74,10 +74,9 @@ fn a_message_follows_the_reply_of_the_command_that_caused_it() {
     let loss = "LOCK.ACQUIRE k bob 60000 NOTIFY news";
     let grant = "LOCK.ACQUIRE k bob 60000 QUEUE 60000 NOTIFY news";
     // The last command of each list finds the loss, or causes the grant.
-    let cases: [&[&str]; 3] = [
+    let cases: [&[&str]; 2] = [
         &[loss, "DEL k", "LOCK.ACQUIRE k alice 60000"],
         &["LOCK.ACQUIRE k alice 60000", grant, release],
-        &["LOCK.ACQUIRE k alice 60000", grant, script],
     ];
     // A loss is reported at once only if keyspace events are on.
     at.check("CONFIG SET notify-keyspace-events Kd");

@@ -25,6 +25,7 @@ mod reasons;
 mod refusals;
 mod release;
 mod replies;
+mod scripts;
 mod slots;
 mod switch;
 mod threads;
