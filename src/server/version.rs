@@ -10,17 +10,20 @@ pub enum Product {
     Valkey,
 }
 
-/// The major and minor versions that CI tests. `scripts/download` gets these servers.
-const TESTED: [(Product, [u8; 2]); 9] = [
+/// The major and minor versions that CI tests. `scripts/download` gets these servers, and the
+/// workflow has the images of the newest ones.
+const TESTED: [(Product, [u8; 2]); 11] = [
     (Product::Redis, [7, 0]),
     (Product::Redis, [7, 2]),
     (Product::Redis, [7, 4]),
     (Product::Redis, [8, 0]),
     (Product::Redis, [8, 6]),
     (Product::Redis, [8, 8]),
+    (Product::Redis, [8, 12]),
     (Product::Valkey, [8, 1]),
     (Product::Valkey, [9, 0]),
     (Product::Valkey, [9, 1]),
+    (Product::Valkey, [9, 2]),
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -102,14 +105,14 @@ mod tests {
         for (product, number) in [(Redis, [7, 0, 15]), (Redis, [8, 8, 9]), (Valkey, [9, 1, 2])] {
             assert!(Version::new(product, number).is_tested, "{number:?}");
         }
-        for (product, number) in [(Redis, [8, 10, 0]), (Redis, [9, 1, 0]), (Valkey, [9, 2, 0])] {
+        for (product, number) in [(Redis, [8, 10, 0]), (Redis, [9, 1, 0]), (Valkey, [9, 3, 0])] {
             assert!(!Version::new(product, number).is_tested, "{number:?}");
         }
     }
 
     #[test]
     fn only_a_minor_version_after_all_tested_ones_of_its_product_is_newer() {
-        for (product, number) in [(Redis, [8, 10, 0]), (Redis, [9, 0, 0]), (Valkey, [9, 2, 0])] {
+        for (product, number) in [(Redis, [8, 14, 0]), (Redis, [9, 0, 0]), (Valkey, [9, 3, 0])] {
             assert!(Version::new(product, number).is_newer(), "{number:?}");
         }
         for (product, number) in [(Redis, [8, 4, 0]), (Redis, [8, 8, 9]), (Valkey, [8, 0, 9])] {

@@ -7,7 +7,7 @@ use crate::support::{Server, Transcript, in_repository};
 use std::collections::BTreeSet;
 
 /// The arguments to try with each command. `K` stands for a key. No reply depends on the time.
-const ARGS: [&str; 30] = [
+const ARGS: [&str; 32] = [
     "K",
     "K K",
     "K nothing",
@@ -29,6 +29,8 @@ const ARGS: [&str; 30] = [
     "K group",
     "K GET u8 0",
     "K FIELDS 1 f",
+    "K a FIELDS 1 f",
+    "K MEMBERS 1 a",
     "K 13 38 9 km WITHCOORD WITHDIST",
     "K a 9 km",
     "K FROMMEMBER a BYRADIUS 9 km WITHHASH",
@@ -64,8 +66,8 @@ fn compare(protocol: u8) {
         let commands = guarded_reads(&at.server);
         let mut wire = Wire::connect(at.server.port());
         refill(&mut wire);
-        // Only newer servers have this type.
-        replies(&mut wire, &["ARSET array 0 a b".to_owned()]);
+        // Only newer servers have these types.
+        replies(&mut wire, &["ARSET array 0 a b", "PHSET paths a FIELDS 1 f x"].map(String::from));
         let token = at.client.acquired("k", "alice", 600_000);
         at.check(
             "
@@ -78,7 +80,7 @@ fn compare(protocol: u8) {
         let greeting = replies(&mut wire, &[format!("HELLO {protocol} AUTH reader x")]);
         assert_ne!(greeting[0][0], b'-');
         for command in commands {
-            let alone = calls_of(&command, &[&KEYS[..], &["array"]].concat());
+            let alone = calls_of(&command, &[&KEYS[..], &["array", "paths"]].concat());
             let expected = replies(&mut wire, &alone);
             let seen = replies(&mut wire, &with_prefix(&format!("LOCK.GUARD k {token}"), &alone));
             assert_same_replies(&alone, &expected, &seen);

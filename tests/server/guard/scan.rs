@@ -23,7 +23,7 @@ pub const KEYS: [&str; 8] =
 
 /// The arguments to try with each command. `K` stands for a key. A ttl of `9999` is so long that no
 /// key expires during the test.
-pub const ARGS: [&str; 52] = [
+pub const ARGS: [&str; 57] = [
     "K",
     "K 9999",
     "K x",
@@ -76,6 +76,11 @@ pub const ARGS: [&str; 52] = [
     "K IFEQ 41",
     "1 K x",
     "CREATE K g 0",
+    "K MEMBERS 1 a",
+    "K 9999 MEMBERS 1 a",
+    "K other MIN",
+    "K other MEMBERS 1 a",
+    "K a FIELDS 1 f x",
 ];
 
 /// Additional arguments for commands with several keys.
@@ -131,12 +136,15 @@ fn assert_all_are_classified(category: &str, not_plain: &[&str]) {
     });
 }
 
-/// Commands that write, but not only to the keys that they name.
-const NOT_PLAIN: [&str; 10] = [
+/// Commands that write, but not only to the keys that they name. BLESS changes a rule of eviction,
+/// and HIMPORT needs the state of a connection.
+const NOT_PLAIN: [&str; 12] = [
+    "bless",
     "cluster",
     "flushall",
     "flushdb",
     "function",
+    "himport",
     "migrate",
     "pfdebug",
     "restore-asking",
