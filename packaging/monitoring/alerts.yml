@@ -100,8 +100,9 @@ groups:
           summary: "No replica of {{ $labels.instance }} confirms locks in time"
       # The first part finds a family in which nothing moves. The second part finds one lock that has not changed hands for ten
       # minutes, although its holder may extend the lease. It bridges gaps between waiters that time out, and leaves out leaders,
-      # whose standbys wait for ever: add the families of yours to `family!~`. The third part watches each server that exports no
-      # families. All count the waiters with BLOCK and with QUEUE. A replica can have queues, but counts no grants or extensions.
+      # whose standbys wait for ever: give yours a pattern, and add it to `family!~`. The third part watches each server that
+      # exports no families. All count the waiters with BLOCK and with QUEUE. A replica can have queues, but counts no
+      # grants or extensions.
       #
       # The alert misses a hung holder of a semaphore whose other permits keep changing hands.
       # If waiters time out, the alert fires only if Prometheus sees a waiter at least every five minutes.

@@ -3,6 +3,7 @@
 use super::arguments::{Arguments, COUNT, MATCH};
 use super::info::{mode, number};
 use crate::error::Error;
+use crate::server::api::OwnedName;
 use crate::server::command::{Arg, ArgKind, Command, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::state;
@@ -34,19 +35,21 @@ const DEFAULT_COUNT: u32 = 100;
 /// A user may see the names of locks only if the ACL rules allow this call.
 pub const LIST_FROM_START: &[&[u8]] = &[b"LOCK.LIST", b"0"];
 
-/// The databases whose locks the current user may list.
-pub struct VisibleDatabases<'call> {
+/// The keys whose names the current user may see.
+pub struct VisibleKeys<'call> {
     ctx: Context<'call>,
-    known: BTreeMap<u32, bool>,
+    /// Whether the user may list the locks of a database.
+    databases: BTreeMap<u32, bool>,
 }
 
-impl<'call> VisibleDatabases<'call> {
+impl<'call> VisibleKeys<'call> {
     pub fn new(ctx: Context<'call>) -> Self {
-        Self { ctx, known: BTreeMap::new() }
+        Self { ctx, databases: BTreeMap::new() }
     }
 
-    pub fn contains(&mut self, db: u32) -> bool {
-        *self.known.entry(db).or_insert_with(|| self.ctx.may_run_in(db, LIST_FROM_START))
+    pub fn contains(&mut self, db: u32, key: &[u8]) -> bool {
+        *self.databases.entry(db).or_insert_with(|| self.ctx.may_run_in(db, LIST_FROM_START))
+            && self.ctx.may_read(OwnedName::new(key).name())
     }
 }
 
@@ -72,8 +75,8 @@ fn list(ctx: Context<'_>, args: &mut Arguments<'_>) -> Result<Reply, Error> {
     let is_wanted = |lock: &&LockSummary| {
         (lock.waiters > 0 || !is_waiting) && pattern.is_none_or(|it| matches(it, &lock.key))
     };
-    let mut databases = VisibleDatabases::new(ctx);
-    let locks = locks.iter().filter(is_wanted).filter(|lock| databases.contains(lock.db));
+    let mut visible = VisibleKeys::new(ctx);
+    let locks = locks.iter().filter(is_wanted).filter(|lock| visible.contains(lock.db, &lock.key));
     let locks = locks.map(|lock| entry(lock, now)).collect();
     Ok(Reply::List(vec![Reply::Bytes(next.to_string().into_bytes()), Reply::List(locks)]))
 }

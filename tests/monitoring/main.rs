@@ -174,42 +174,24 @@ fn the_alert_fires_for_a_hung_holder_whose_package_extends_but_not_for_a_leader(
 
     // With these extensions, and with hand-overs of another key, the family looks healthy.
     monitor.series(
-        r#"increase(redis_script_values{key="lockstats_extensions", family="order:*"}[1m]) > 0"#,
+        r#"increase(redis_script_values{key="lockstats_extensions", family="(other)"}[1m]) > 0"#,
     );
     hand_over_an_order(&mut client);
-    monitor.series(r#"redis_script_values{key="lockstats_waited", family="order:*"} == 1"#);
+    monitor.series(r#"redis_script_values{key="lockstats_waited", family="(other)"} == 1"#);
     let alerts = monitor.series(
         r#"ALERTS{alertname="RedisLockNoHandOver", alertstate="firing", key="lockstats_blocking_hold_us"}"#,
     );
-    assert_eq!(labels(&alerts, "family"), ["order:*"]);
-    monitor
-        .series(r#"redis_script_values{key="lockstats_blocking_hold_us", family="leader"} > 2e6"#);
+    assert_eq!(labels(&alerts, "family"), ["(other)"]);
+    monitor.series(
+        r#"redis_script_values{key="lockstats_blocking_hold_us", family="(leader)"} > 2e6"#,
+    );
     eventually("the leader has no alert", || {
-        query(monitor.port, r#"ALERTS{family="leader"}"#)?.is_empty().then_some(())
+        query(monitor.port, r#"ALERTS{family="(leader)"}"#)?.is_empty().then_some(())
     });
 }
 
 #[test]
-fn a_key_that_leaves_the_rest_causes_no_spike_in_the_dashboard() {
-    let server = Server::start();
-    let mut client = server.client();
-    for key in ["mail:anna", "mail:bert", "report"] {
-        client.acquired(key, "holder", 600_000);
-    }
-    let monitor = Monitor::start(&server, &block("scrape_configs:"));
-    let rest = r#"redis_script_values{key="lockstats_grants", family="(other)", db="0"}"#;
-    let panels = panels();
-    let panel = panels.iter().find(|panel| panel["title"] == "Requests by family");
-    let grants = expression(&panel.expect("a panel")["targets"][0]);
-    assert_eq!(labels(&monitor.series(&grants), "family"), ["(other)"]);
-    monitor.series(&format!("{rest} == 3"));
-    client.say("LOCK.ACQUIRE report waiter 600000 QUEUE 600000");
-    monitor.series(&format!("{rest} == 2"));
-    assert_eq!(query(monitor.port, &format!("{grants} > 0")), Some(Vec::new()));
-}
-
-#[test]
-fn every_panel_of_the_dashboard_shows_data() {
+fn every_panel_of_the_dashboard_shows_data_without_patterns() {
     let server = server_with_stuck_report();
     let mut client = server.client();
     let monitor = Monitor::start(&server, &block("scrape_configs:"));
@@ -229,7 +211,7 @@ fn every_panel_of_the_dashboard_shows_data() {
                 monitor.series(&format!("{expression} == 1"));
             }
             if title.ends_with("by family") {
-                assert!(labels(&series, "family").contains(&"order:*"), "{expression}: {series:?}");
+                assert!(labels(&series, "family").contains(&"(other)"), "{expression}: {series:?}");
                 let is_finite = |series: &Value| {
                     let value = series["value"][1].as_str().expect("a value");
                     value.parse().is_ok_and(f64::is_finite)
@@ -238,40 +220,39 @@ fn every_panel_of_the_dashboard_shows_data() {
             }
         }
     }
-    eventually("only `report` is stuck", || {
-        let alerts = query(monitor.port, r#"ALERTS{alertname="RedisLockNoHandOver"}"#)?;
-        (labels(&alerts, "family") == ["report"]).then_some(())
-    });
     monitor.series(r#"redis_instance_info{role="master"}"#);
 }
 
 #[test]
-fn each_name_of_a_family_gets_a_label_of_its_own() {
-    let names: [(&[u8], &str); 14] = [
-        (b"", ""),
+fn the_alert_names_the_pattern_of_a_stuck_lock() {
+    let server = server_with_stuck_report();
+    let mut client = server.client();
+    client.say("CONFIG SET redislock.stats-patterns report");
+    hand_over_an_order(&mut client);
+    let monitor = Monitor::start(&server, &block("scrape_configs:"));
+    let alerts = monitor.series(r#"ALERTS{alertname="RedisLockNoHandOver"}"#);
+    assert_eq!(labels(&alerts, "family"), ["report"]);
+}
+
+#[test]
+fn each_pattern_gets_a_label_of_its_own() {
+    let names: [(&[u8], &str); 6] = [
         (b"report", "report"),
-        (b" report ", " report "),
-        (b"lockstats_grants report", "lockstats_grants report"),
-        (br#"a",db="$x {{b}}"#, r#"a",db="$x {{b}}"#),
-        (b"line\nfeed\r\0", r"line\x0afeed\x0d\x00"),
+        (br#"a",db="$x{{b}}"#, r#"a",db="$x{{b}}"#),
         (b"\xff", r"\xff"),
-        (b"\xfe", r"\xfe"),
-        (br"\xff", r"\x5cxff"),
-        ("größe-鍵-🔒".as_bytes(), "größe-鍵-🔒"),
         (b"cut-\xe9\x8d", r"cut-\xe9\x8d"),
-        (b"overlong-\xe0\x80\x80", r"overlong-\xe0\x80\x80"),
         (b"surrogate-\xed\xa0\x80", r"surrogate-\xed\xa0\x80"),
-        (b"too-high-\xf4\x90\x80\x80", r"too-high-\xf4\x90\x80\x80"),
+        ("größe-鍵-🔒".as_bytes(), "größe-鍵-🔒"),
     ];
     let server = Server::start();
     let mut client = server.client();
+    let patterns = names.map(|(name, _)| name).join(&b' ');
+    client.call(&[b"CONFIG".as_slice(), b"SET", b"redislock.stats-patterns", &patterns]);
     for (name, _) in names {
         client.call(&[b"LOCK.ACQUIRE".as_slice(), name, b"holder", b"600000"]);
-        client.call(&[b"LOCK.ACQUIRE".as_slice(), name, b"waiter", b"600000", b"QUEUE", b"600000"]);
     }
     client.say("SELECT 12");
     client.acquired("report", "holder", 600_000);
-    client.say("LOCK.ACQUIRE report waiter 600000 QUEUE 600000");
 
     let monitor = Monitor::start(&server, &block("scrape_configs:"));
     let series = monitor.series(r#"redis_script_values{key="lockstats_grants", db="0"} == 1"#);
@@ -280,7 +261,7 @@ fn each_name_of_a_family_gets_a_label_of_its_own() {
     assert_eq!(labels(&series, "family"), expected);
     let reports = monitor.series(r#"redis_script_values{key="lockstats_grants", family="report"}"#);
     assert_eq!(labels(&reports, "db"), ["0", "12"]);
-    monitor.series(r#"redis_script_values{key="redislock_locks", family="", db=""} == 15"#);
+    monitor.series(r#"redis_script_values{key="redislock_locks", family="", db=""} == 7"#);
 }
 
 #[test]
@@ -295,7 +276,8 @@ fn a_scrape_config_without_the_families_keeps_the_alert_of_the_server() {
 
 #[test]
 fn the_script_exports_more_families_than_the_default_count_but_no_owner() {
-    let server = Server::start();
+    let patterns = Vec::from_iter(('g'..='u').map(|letter| format!("{letter}:*"))).join(" ");
+    let server = Server::with(&[&format!("redislock.stats-patterns \"{patterns}\"")]);
     let mut client = server.client();
     for db in 0..16 {
         client.say(&format!("SELECT {db}"));
@@ -303,7 +285,7 @@ fn the_script_exports_more_families_than_the_default_count_but_no_owner() {
             client.acquired(&format!("{letter}:7731"), "alice", 600_000);
         }
     }
-    let mut user = server.user("+eval +info +lock.stats +lock.list");
+    let mut user = server.user("+eval +info +lock.stats +lock.list (%R~*)");
     assert_eq!(exported(&mut user, &script(), "lockstats_grants ").len(), 240);
     let names = exported(&mut user, &script(), "lockstats_");
     assert_eq!(names.len(), 240 * 19, "docs/MONITORING.md names the number of series");

@@ -85,19 +85,21 @@ fn the_script_exports_forgotten_holds_the_wait_and_the_state_of_the_lease_file()
 }
 
 #[test]
-fn the_script_names_only_families_with_a_pattern_a_star_or_waits() {
-    let server = Server::with(&["redislock.stats-patterns report"]);
+fn the_script_names_only_the_operators_patterns() {
+    let server = Server::with(&["redislock.stats-patterns \"report job:*\""]);
     let mut client = server.client();
-    for key in ["report", "seat:42", "wanted", "was-wanted", "session:abc", "anna@example.org"] {
-        client.acquired(key, "alice", 600_000);
+    let private = ["seat:42", "mail:anna", "shop:7:mail:anna", "leaderboard", "anna:leader:7"];
+    for key in ["report", "job:anna"].iter().chain(&private) {
+        client.acquired(key, "anna", 600_000);
     }
-    client.say("LOCK.ACQUIRE wanted bob 600000 QUEUE 600000");
-    client.say("LOCK.ACQUIRE was-wanted bob 600000 BLOCK 1");
-    client.say("LOCK.ACQUIRE session:abc bob 600000");
+    client.say("LOCK.ACQUIRE mail:anna bob 600000 QUEUE 600000");
     client.say("SELECT 3");
-    client.acquired("session:def", "alice", 600_000);
+    client.acquired("session:anna", "anna", 600_000);
 
-    let reply = client.call(&["EVAL", &read("packaging/monitoring/redislock.lua"), "0"]);
+    let page = read("docs/MONITORING.md");
+    let (_, rest) = page.split_once("The exporter's Redis user needs\n`").expect("its rules");
+    let mut exporter = server.user(rest.split('`').next().expect("its rules"));
+    let reply = exporter.call(&["EVAL", &read("packaging/monitoring/redislock.lua"), "0"]);
     let words: Vec<String> = redis::from_redis_value(reply).expect("a list");
     let grants = words.chunks(2).filter_map(|pair| {
         Some(format!("{} = {}", pair[0].strip_prefix("lockstats_grants ")?, pair[1]))
@@ -106,14 +108,7 @@ fn the_script_names_only_families_with_a_pattern_a_star_or_waits() {
     grants.sort();
     assert_eq!(
         grants,
-        [
-            "0 (other) = 2",
-            "0 report = 1",
-            "0 seat:* = 1",
-            "0 wanted = 1",
-            "0 was-wanted = 1",
-            "3 (other) = 1"
-        ]
+        ["0 (leader) = 1", "0 (other) = 4", "0 job:* = 1", "0 report = 1", "3 (other) = 1"]
     );
-    assert!(!words.iter().any(|word| word.contains("session:") || word.contains("anna")));
+    assert!(!words.iter().any(|word| word.contains("anna")));
 }

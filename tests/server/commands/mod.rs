@@ -16,6 +16,7 @@ mod info;
 mod keyspace;
 mod losses;
 mod panics;
+mod private_keys;
 mod random_calls;
 mod refused_calls;
 mod stats;
