@@ -78,7 +78,7 @@ impl Counters {
 
     fn count_end(&mut self, reason: EndReason) {
         match reason {
-            EndReason::Released => self.releases += 1,
+            EndReason::Released | EndReason::Elapsed => self.releases += 1,
             EndReason::Expired => self.expired_leases += 1,
             EndReason::SessionClosed => self.session_ends += 1,
             EndReason::Broken | EndReason::Doubtful => self.forced_breaks += 1,

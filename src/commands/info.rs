@@ -64,15 +64,13 @@ fn holder(hold: &Hold, now: Now) -> Reply {
     let is_live = hold.is_live(now.boot);
     // A lease can expire some time before the engine ends the hold.
     let until = if is_live { hold.until } else { hold.locked_until() };
-    // This can be too large for a grant in the 15 seconds after a stall.
-    let held = now.wall.as_unix_ms().saturating_sub(hold.token.issued_at().as_unix_ms());
     let stage = if is_live { "live" } else { "cooling" };
     let session = hold.options().session.filter(|client| *client != ClientId::ELSEWHERE);
     Reply::Map(vec![
         ("owner", Reply::Bytes(hold.owner.to_vec())),
         ("token", number(hold.token.get())),
         ("ttl-ms", number(now.boot.until(until).get())),
-        ("held-ms", number(held)),
+        ("held-ms", number(hold.age(now).get())),
         ("stage", text(stage)),
         ("session", session.map_or(Reply::Null, |client| number(client.get()))),
         ("cooldown-ms", number(hold.options().cooldown.get())),

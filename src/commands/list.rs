@@ -83,7 +83,6 @@ fn list(ctx: Context<'_>, args: &mut Arguments<'_>) -> Result<Reply, Error> {
 
 fn entry(lock: &LockSummary, now: Now) -> Reply {
     let (mode, limit) = mode(lock.mode);
-    let held = now.wall.as_unix_ms().saturating_sub(lock.held_since.as_unix_ms());
     let lowest = lock.lowest_token.map_or(Reply::Null, |token| number(token.get()));
     Reply::Map(vec![
         ("key", Reply::Bytes(lock.key.to_vec())),
@@ -91,10 +90,10 @@ fn entry(lock: &LockSummary, now: Now) -> Reply {
         ("mode", mode),
         ("limit", limit),
         ("holders", number(lock.holders as u64)),
-        ("oldest-owner", Reply::Bytes(lock.oldest_owner.to_vec())),
+        ("oldest-owner", Reply::Bytes(lock.oldest.owner.to_vec())),
         ("waiters", number(lock.waiters as u64)),
         ("lowest-token", lowest),
-        ("held-ms", number(held)),
+        ("held-ms", number(lock.oldest.age(now).get())),
         ("longest-wait-ms", number(lock.longest_wait.get())),
     ])
 }

@@ -8,7 +8,7 @@ use crate::locks::table::{KeyRef, LockId};
 use crate::locks::token::{Token, Tokens};
 use crate::output::{Effect, HoldChange};
 use crate::settings::Settings;
-use crate::time::{BootTime, Millis, WallTime};
+use crate::time::{BootTime, Millis};
 use crate::waiting::queue::{QueueId, Waiter};
 
 /// One lock with its holders and waiters.
@@ -60,10 +60,8 @@ pub struct LockSummary {
     pub waiters: usize,
     /// The lowest token of the holds that are not in their cooldown.
     pub lowest_token: Option<Token>,
-    /// The owner of the oldest hold.
-    pub oldest_owner: Bytes,
-    /// When the oldest hold began.
-    pub held_since: WallTime,
+    /// The oldest hold.
+    pub oldest: Hold,
     /// How long the first waiter has waited.
     pub longest_wait: Millis,
 }
@@ -152,8 +150,7 @@ impl Engine {
             holders: holds().count(),
             waiters: queue.and_then(|id| self.queues.queue(id)).map_or(0, |queue| queue.len),
             lowest_token: holds().filter(|it| it.is_live(now)).map(|hold| hold.token).min(),
-            oldest_owner: Bytes::from(&*oldest.owner),
-            held_since: oldest.token.issued_at(),
+            oldest: oldest.clone(),
             longest_wait: first.map_or(Millis::ZERO, |(_, it)| it.arrived_at().until(now)),
         })
     }

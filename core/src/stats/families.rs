@@ -19,7 +19,7 @@ const NEWEST: usize = 100;
 /// limits bound the time that the table spends on unusual keys.
 const MAX_NEW_PLACES: usize = 8;
 const MAX_PLACES: usize = 250;
-/// The maximum number of [`Gauge`]s. A [`super::stopwatch::Stopwatch`] has 15 bits for the number of
+/// The maximum number of [`Gauge`]s. A [`super::stopwatch::Stopwatch`] has 14 bits for the number of
 /// its gauge.
 const MAX_GAUGES: usize = 8_192;
 /// The size of the hash table.

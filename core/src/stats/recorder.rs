@@ -78,16 +78,17 @@ impl Recorder {
         let id = self.families.find(at.db, at.key)?;
         let (gauge, figures) = self.families.get(id)?;
         gauge.holders += 1;
+        let stopwatch = Stopwatch::new(id, self.now)?;
         match source {
             HoldStart::AtOnce => figures.grants += 1,
             HoldStart::Wait { has_connection: true, .. } => count_grant_after_wait(figures),
             // The client may have left or died, so the grant counts when the client claims it.
             HoldStart::Wait { has_connection: false, .. } => {
-                return Stopwatch::new(id, self.now, false);
+                return Some(stopwatch.with_claim(false));
             }
-            HoldStart::Copy => {}
+            HoldStart::Copy => return Some(stopwatch.of_copy()),
         }
-        Stopwatch::new(id, self.now, true)
+        Some(stopwatch)
     }
 
     /// Counts a request with which an owner has extended or claimed its hold.
@@ -99,7 +100,7 @@ impl Recorder {
                 true => figures.extensions += 1,
                 false => count_grant_after_wait(figures),
             }
-            hold.stopwatch = stopwatch.claimed();
+            hold.stopwatch = Some(stopwatch.with_claim(true));
         }
     }
 

@@ -34,6 +34,8 @@ enum State {
     Holding {
         until: u64,
         token: Token,
+        /// Whether the client has chosen this end with EXACT. No ttl here reaches a second.
+        is_done: bool,
     },
 }
 
@@ -126,7 +128,7 @@ impl World {
         let client = &mut self.clients[who];
         client.since = self.ms;
         let ttl = client.request.reliance().ttl.expect("ACQUIRE gives a lease");
-        client.state = State::Holding { until: self.ms + ttl.get(), token };
+        client.state = State::Holding { until: self.ms + ttl.get(), token, is_done: false };
     }
 
     fn end_hold(&mut self, who: usize) {
@@ -192,7 +194,13 @@ impl World {
         }
     }
 
-    fn act_as_holder(&mut self, who: usize, mut until: u64, mut token: Token) -> Vec<Seen> {
+    fn act_as_holder(
+        &mut self,
+        who: usize,
+        mut until: u64,
+        mut token: Token,
+        mut is_done: bool,
+    ) -> Vec<Seen> {
         let Request { db, keys, owner, .. } = self.clients[who].request.clone();
         let own = [Target { db, keys, owner, token: Some(token) }];
         let client = client_id(who as u64 + 1);
@@ -213,12 +221,13 @@ impl World {
         }
         if let Some(ttl) = reliance.ttl {
             until = until.max(self.ms + ttl.get());
+            is_done = reliance.limit.is_some();
             self.write(who, |record, _| record.extensions += 1);
         }
         if let Reply::Token(new_token) = reply {
             token = new_token;
         }
-        self.clients[who].state = State::Holding { until, token };
+        self.clients[who].state = State::Holding { until, token, is_done };
         effects
     }
 
@@ -261,8 +270,8 @@ impl World {
     fn look_at_clocks(&mut self) {
         for who in 0..CLIENTS {
             match self.clients[who].state {
-                State::Holding { until, .. } if until == self.ms => {
-                    self.write(who, |record, _| record.expired += 1);
+                State::Holding { until, is_done, .. } if until == self.ms => {
+                    self.write(who, |record, _| record.expired += u64::from(!is_done));
                     self.end_hold(who);
                 }
                 State::Queued { until, .. } if until == self.ms => {
@@ -293,7 +302,9 @@ impl World {
         let effects = match self.clients[who].state {
             State::Idle => self.begin_request(who),
             State::Queued { until, is_silent: false } => self.act_in_queue(who, until),
-            State::Holding { until, token } => self.act_as_holder(who, until, token),
+            State::Holding { until, token, is_done } => {
+                self.act_as_holder(who, until, token, is_done)
+            }
             _ => Vec::new(),
         };
         self.deliver(effects);

@@ -12,6 +12,7 @@ mod events;
 mod extend;
 mod families;
 mod fence;
+mod figures;
 mod info;
 mod keyspace;
 mod losses;
