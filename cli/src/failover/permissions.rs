@@ -1,11 +1,12 @@
 //! Finds the commands and logins that a server would refuse halfway through the failover.
 
 use super::group::Group;
-use super::link::{Link, refusal};
+use super::link::refusal;
 use super::member::{Member, write_probe};
 use super::sentinels::Sentinels;
 use crate::failure::Result;
-use crate::server::{Server, explain, needs_login};
+use crate::replica_login::{Login, forbids};
+use crate::server::explain;
 use redis_lock_client::redis::{Cmd, cmd};
 use std::collections::BTreeSet;
 
@@ -22,7 +23,6 @@ const OF_MASTER: [&str; 5] = [
 /// A sentinel promotes a replica with these commands, and SLAVEOF or REPLICAOF. They are one
 /// transaction, so each refusal stops all.
 const OF_SENTINEL: [&str; 4] = ["MULTI", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"];
-const PSYNC: &str = "PSYNC ? -1";
 
 pub fn check_master(master: &mut Member) -> Result {
     rehearse(master, OF_ALL.into_iter().chain(OF_MASTER).map(command).collect())
@@ -61,7 +61,7 @@ fn check_sentinel_users(replica: &mut Member) -> Result {
     let clients = replica.clients()?;
     let of_sentinels = clients.iter().filter(|it| it.is_sentinel());
     for user in BTreeSet::from_iter(of_sentinels.map(|it| it.field("user"))) {
-        let mut is_denied = |line| forbids(replica, user.as_bytes(), line);
+        let mut is_denied = |line| forbids(|it| replica.link.call(it), user.as_bytes(), line);
         let denied = match is_denied("SLAVEOF NO ONE") && is_denied("REPLICAOF NO ONE") {
             true => Some("SLAVEOF"),
             false => OF_SENTINEL.into_iter().find(|line| is_denied(line)),
@@ -73,30 +73,16 @@ fn check_sentinel_users(replica: &mut Member) -> Result {
     Ok(())
 }
 
-/// Returns `false` after an error: the program may lack this permission, or the command may have
-/// another name.
-fn forbids(server: &mut Member, user: &[u8], line: &str) -> bool {
-    let words = Vec::from_iter(line.split(' '));
-    let verdict = server.link.call::<String>(cmd("ACL").arg("DRYRUN").arg(user).arg(words));
-    verdict.is_ok_and(|it| it != "OK")
-}
-
 /// Tries each server's `masteruser` and `masterauth` on each replica that may become its master.
 /// A master that has never been a replica often lacks them.
 pub fn check_replication_logins(group: &mut Group, sentinels: &Sentinels) -> Result {
     let mut logins = Vec::new();
     for member in group.members() {
-        logins.push(Login {
-            owner: member.name().to_owned(),
-            user: member.setting("masteruser")?,
-            password: member.setting("masterauth")?,
-            has_certificate: member.setting::<String>("tls-replication")? == "yes",
-        });
+        logins.push((member.name().to_owned(), Login::of(member.link.host())?));
     }
     for candidate in group.replicas.iter_mut().filter(|it| sentinels.could_choose(it)) {
-        for login in &logins {
-            if login.owner != candidate.name() && !login.works_on(candidate)? {
-                let owner = &login.owner;
+        for (owner, login) in &logins {
+            if owner != candidate.name() && !login.works_on(candidate.link.host())? {
                 return Err(candidate.failure(&format!(
                     "would refuse {owner} as its replica: correct that server's masteruser and \
                      masterauth, and allow PSYNC"
@@ -105,37 +91,4 @@ pub fn check_replication_logins(group: &mut Group, sentinels: &Sentinels) -> Res
         }
     }
     Ok(())
-}
-
-/// The login that a server uses as a replica.
-struct Login {
-    owner: String,
-    user: Vec<u8>,
-    password: Vec<u8>,
-    has_certificate: bool,
-}
-
-impl Login {
-    fn works_on(&self, master: &mut Member) -> Result<bool> {
-        if self.password.is_empty() {
-            // The replica may log in with its certificate, which the program cannot try.
-            if self.has_certificate && logs_in_by_certificate(master)? {
-                return Ok(true);
-            }
-            return Ok(!needs_login(master.link.host())? && !forbids(master, b"default", PSYNC));
-        }
-        // Unlike a login with the name `default`, one without a name fails on an open server.
-        let user = Some(self.user.as_slice()).filter(|it| !it.is_empty());
-        let mut probe = Link::new(master.link.host().clone(), Server::connect);
-        let refusal = probe.refusal(cmd("AUTH").arg(user).arg(&self.password))?;
-        Ok(refusal.is_none() && !forbids(master, user.unwrap_or(b"default"), PSYNC))
-    }
-}
-
-/// Returns whether the server asks for a client's certificate, and reads a user's name from it.
-fn logs_in_by_certificate(server: &mut Member) -> Result<bool> {
-    let is_asking = server.setting::<String>("tls-auth-clients")? != "no";
-    // Older servers lack this setting.
-    let field: String = server.setting("tls-auth-clients-user")?;
-    Ok(is_asking && !matches!(field.as_str(), "" | "off"))
 }
