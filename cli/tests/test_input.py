@@ -2,6 +2,7 @@
 
 import pytest
 import redis
+from servers import free_port
 from site_under_test import Site, url
 
 SECRET = "hunter2"
@@ -44,6 +45,38 @@ def test_a_reserved_character_in_a_password_is_named(site: Site) -> None:
 
 def test_an_unreadable_variable_does_not_mean_the_default(site: Site) -> None:
     assert "REDIS_URL is not UTF-8" in refusal(site, "list", 64, f"REDIS_URL={site.url}/$'\\xff'")
+
+
+@pytest.mark.parametrize("value", ["", " \t"])
+def test_an_empty_variable_does_not_mean_the_default(site: Site, value: str) -> None:
+    variable = f"REDIS_URL='{value}'"
+    # If the refusal is missing, this file ends the program before it can reach the default address.
+    for command in COMMANDS:
+        assert "REDIS_URL is empty" in refusal(site, f"--password-file missing {command}", 64, variable)
+    new = url(site.add(module=False))
+    for arguments in "--help", "completions bash", f"-u {site.url} list", f"-u {site.url} move-out {new}":
+        site.shell(f"{variable} redis-lock {arguments}")
+
+
+def test_spaces_beside_a_comma_are_ignored(site: Site) -> None:
+    site.server.demand_password("a, b")
+    site.url = url(site.server, site.add(), site.add(), scheme="redis+majority").replace("//", "//:a, b@")
+    site.url = site.url.replace(",127", " ,\n 127")
+    assert len({it["server"] for it in site.json("run k -- redis-lock --json list")}) >= 2
+    assert len(site.json("info k")) == 3
+
+    site.use()
+    sentinel = site.use_sentinel(replicas=0)
+    site.url = f"redis+sentinel://127.0.0.1:{free_port()}, 127.0.0.1:{sentinel.port}/main"
+    site.shell("redis-lock run k -- true")
+    site.url = f"redis+sentinel://127.0.0.1:{sentinel.port}, 127.0.0.1:{sentinel.port}/main"
+    assert "twice" in refusal(site, "list", 64)
+
+
+@pytest.mark.parametrize("kind", ["sentinel", "cluster", "majority"])
+def test_an_address_that_the_shell_has_cut_at_a_space_is_refused(site: Site, kind: str) -> None:
+    address = url(site.server, scheme=f"redis+{kind}")
+    assert "in quotes" in refusal(site, f"run -u {address}, other/main k -- true", 64)
 
 
 def test_a_user_without_a_password_is_not_default(site: Site) -> None:

@@ -48,6 +48,11 @@ fn split(url: &str) -> Result<(Kind, Vec<String>)> {
     }
     let (rest, query) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
     let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let hosts = Vec::from_iter(hosts.split(',').map(str::trim));
+    // A shell or a unit file ends the address at a space, which leaves a comma at its end.
+    if hosts.len() > 1 && hosts.contains(&"") {
+        return Err(invalid("a host is missing at a comma; put an address with spaces in quotes"));
+    }
     let (kind, db, port) = match (kind, path.split_once('/').unwrap_or((path, ""))) {
         ("cluster", _) => (Kind::Cluster, path, ":6379"),
         ("majority", _) => (Kind::Majority, path, ":6379"),
@@ -56,7 +61,7 @@ fn split(url: &str) -> Result<(Kind, Vec<String>)> {
             let no_login = RedisConnectionInfo::default();
             (Kind::Sentinel { name: name.to_owned(), login: no_login }, db, ":26379")
         }
-        _ if hosts.contains(',') => {
+        _ if hosts.len() > 1 => {
             return Err(invalid(
                 "several hosts need redis+sentinel, redis+cluster or redis+majority",
             ));
@@ -67,7 +72,7 @@ fn split(url: &str) -> Result<(Kind, Vec<String>)> {
         let port = if host.contains(':') && !host.ends_with(']') { "" } else { port };
         format!("{scheme}://{login}{host}{port}/{db}{query}")
     };
-    Ok((kind, hosts.split(',').map(url_of).collect()))
+    Ok((kind, hosts.into_iter().map(url_of).collect()))
 }
 
 /// The message leaves out the address, which can contain a password.
