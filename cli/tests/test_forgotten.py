@@ -4,7 +4,7 @@ import pytest
 from crashes import block_lease_file, crash, crash_machine, evict_all, field, forget
 from sales import LEASE_MS, is_free
 from servers import eventually
-from site_under_test import Site, url
+from site_under_test import Site
 from test_faults import Job
 from test_terminal import Terminal, terminal
 from test_top import start_top
@@ -143,15 +143,6 @@ def test_the_next_job_starts_when_the_job_of_a_forgotten_hold_has_ended(site: Si
     job.program.send("")
     waiter.read("ended")
     assert (job.program.wait(), waiter.wait()) == (76, 0)
-
-
-def test_move_out_mentions_forgotten_holds(site: Site) -> None:
-    forget(site.server, k="alice", other="carol")
-    assert not is_free(site.server, "k")
-    site.server.call("SET", "data", "kept")
-    new = site.add(module=False)
-    assert "has 2 forgotten holds" in site.shell(f"redis-lock move-out {url(new)}").stderr
-    assert new.client.keys() == ["data"]
 
 
 def crash_master(group: Group, is_machine: bool) -> None:

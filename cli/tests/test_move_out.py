@@ -43,7 +43,9 @@ def test_all_data_arrives_while_clients_write(site: Site, replicas: int) -> None
             site.use_sentinel(replicas).call("SENTINEL", "SET", "main", "down-after-milliseconds", 60_000)
         groups.append((site.url, group))
     (new_url, (new, *new_replicas)), (_, (old, *old_replicas)) = groups
-    old.call("LOCK.ACQUIRE", "lock", "alice", 600_000)
+    # RENAME ends the hold, and leaves a key of the module's type.
+    old.call("LOCK.ACQUIRE", "held", "alice", 600_000)
+    old.call("RENAME", "held", "lock")
     old.call("SET", b"\xff\n", "binary", "EX", 3600)
     old.call("EVAL", "for n = 1, 10000 do redis.call('XADD', 'stream', '*', 'n', n) end", 0)
     old.call("XGROUP", "CREATE", "stream", "group", 0)

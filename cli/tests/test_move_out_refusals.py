@@ -44,7 +44,7 @@ def test_an_unfit_old_server(site: Site) -> None:
     site.shell("cc -shared -fPIC -o other.so other.c")
     site.use(f"loadmodule {site.folder}/other.so")
     assert "other modules (indexes)" in refusal(site, new)
-    site.shell(f"redis-lock move-out --keys-only search,indexes {new}")
+    site.shell(f"redis-lock move-out --keys-only 'search, indexes' {new}")
 
 
 def test_a_new_server_that_needs_a_password(site: Site) -> None:

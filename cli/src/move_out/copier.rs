@@ -1,4 +1,5 @@
-//! Copies keys with DUMP and RESTORE, leaves out locks, and reads each copy back.
+//! Copies keys with DUMP and RESTORE, and reads each copy back. Leaves out the keys of locks:
+//! a lock can come and go during the copy, and RENAME leaves such a key without a hold.
 
 use super::changes::Changes;
 use super::compare::differing;
@@ -252,14 +253,14 @@ fn snapshots(side: &mut Side, keys: &[Key]) -> Result<(Vec<String>, Vec<Snapshot
     Ok(replies.into_iter().map(snapshot).unzip())
 }
 
-/// Counts the keys without a TTL, except locks. Each server deletes expired keys at its own pace.
+/// Counts the keys without a TTL. Each server deletes expired keys at its own pace.
 fn lasting_keys(side: &mut Side) -> Result<i64> {
-    let info = side.server.info("everything")?;
+    let info = side.server.info("keyspace")?;
     let count = |db: &String| {
-        let line: String = info.get(db).filter(|_| db.starts_with("db"))?;
+        let line: String = info.get(db)?;
         let field =
             |name| line.split(',').find_map(|it| it.strip_prefix(name)?.parse::<i64>().ok());
         Some(field("keys=")? - field("expires=")?)
     };
-    Ok(info.keys().filter_map(count).sum::<i64>() - info.get("redislock_locks").unwrap_or(0))
+    Ok(info.keys().filter_map(count).sum())
 }

@@ -10,6 +10,7 @@ mod compare;
 mod copier;
 mod evictions;
 mod fence;
+mod holds;
 mod interrupt;
 mod refusals;
 mod settings;
@@ -19,7 +20,6 @@ mod undo;
 
 use crate::address::Address;
 use crate::failure::{FAILED, Failure, Result};
-use crate::forgotten;
 use crate::output::Output;
 use changes::Changes;
 use copier::Copier;
@@ -38,11 +38,9 @@ const CURE: &str = "keep using the old server, and empty the new one before you 
 
 pub fn move_out(from: &Address, to: &Address, keys_only: &[String], out: Output) -> Result {
     let (mut old, mut new) = refusals::fit_servers(from, to, keys_only)?;
+    holds::check_all_known(&mut old)?;
+    holds::check_none(&mut old)?;
     Fence::rehearse(&mut old)?;
-    if let Some(count @ 1..) = forgotten::on_server(&mut old) {
-        let amount = forgotten::amount(count);
-        out.warn(&format!("{} has {amount}, so a client may still work under a lock", old.name));
-    }
     let mut changes = Changes::follow(&old.host)?;
     let mut policies = Vec::new();
     if let Some(policy) = Policy::read(&mut old, &mut [&mut changes.server])? {
@@ -85,6 +83,8 @@ fn copy(copier: &mut Copier, shared: &Shared, progress: &ProgressBar) -> Result 
     for server in planned {
         shared.lock().fence.raise(server)?;
     }
+    // The fence also stops grants, so no lock can follow this check.
+    holds::check_none(&mut copier.old.server)?;
     copier.finish()
 }
 
@@ -92,7 +92,7 @@ fn report(copier: &Copier, out: Output) -> Result {
     let old = &copier.old.server.name;
     let new = &copier.new.server.name;
     let text = format!(
-        "{new} has the same keys as {old} in all databases, except locks, and all its functions. \
+        "{new} has the same keys as {old} in all databases, and all its functions. \
          {old} refuses writes. Switch your clients now."
     );
     out.print(&text, &json!({ "old": old, "new": new }))
