@@ -13,6 +13,7 @@ mod library;
 mod link;
 mod next_start;
 mod process;
+mod rejoin;
 mod restart;
 mod saved;
 mod sentinel;
@@ -143,7 +144,7 @@ fn check_all(address: &Address, key: &str) -> Result<Vec<Row>> {
     }
     if let Kind::Sentinel { name, login, .. } = &address.kind {
         let hosts = address.hosts.iter().map(|it| it.clone().set_redis_settings(login.clone()));
-        rows.extend(sentinel::check(&Vec::from_iter(hosts), name, all.first().copied()));
+        rows.extend(sentinel::check(&Vec::from_iter(hosts), name, &all));
     }
     Ok(rows)
 }

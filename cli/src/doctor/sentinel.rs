@@ -17,7 +17,10 @@ struct View {
     /// The sentinel's host in the address.
     name: String,
     master: Entry,
+    /// Without backup tools, and without the hidden replicas.
     replicas: Vec<Entry>,
+    /// The number of replicas with `replica-announced no`. The sentinel can promote them too.
+    hidden_replicas: usize,
     others: Vec<Entry>,
     resolves_names: bool,
 }
@@ -61,7 +64,9 @@ fn is_up(entry: &Entry) -> bool {
     !text(entry, "flags").split(',').any(|flag| flag == "s_down" || flag == "disconnected")
 }
 
-pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Vec<Row> {
+/// `servers` are the master, and then the replicas that doctor has reached.
+pub fn check(hosts: &[ConnectionInfo], name: &str, servers: &[&Facts]) -> Vec<Row> {
+    let master = servers.first();
     let mut rows = Vec::new();
     let outcomes = Vec::from_iter(hosts.iter().map(|host| ask(host, name)));
     let views = Vec::from_iter(outcomes.iter().flatten());
@@ -73,7 +78,7 @@ pub fn check(hosts: &[ConnectionInfo], name: &str, master: Option<&Facts>) -> Ve
                 let differs = above
                     .any(|it| view.shares_group_with(it) && view.names_another_master_than(it));
                 let promotion =
-                    other_group(view, &views).unwrap_or_else(|| promotion(view, master, differs));
+                    other_group(view, &views).unwrap_or_else(|| promotion(view, servers, differs));
                 vec![
                     ("quorum", quorum(view, name)),
                     ("promotion", promotion),
@@ -103,10 +108,16 @@ fn ask(host: &ConnectionInfo, name: &str) -> Result<View> {
     let mut sentinel = Server::connect_to_sentinel(host)?;
     let command = |words: &[&str]| cmd("SENTINEL").arg(words).clone();
     let settings: Entry = sentinel.call(&command(&["CONFIG", "GET", "resolve-hostnames"]))?;
+    let master: Entry = sentinel.call(&command(&["MASTER", name]))?;
+    let mut replicas: Vec<Entry> = sentinel.call(&command(&["REPLICAS", name]))?;
+    let hidden_replicas = number(&master, "num-slaves").saturating_sub(replicas.len());
+    // A sentinel takes a backup tool for a replica with the port 0, and keeps it until a reset.
+    replicas.retain(|it| number(it, "port") != 0);
     Ok(View {
         name: host.addr().to_string(),
-        master: sentinel.call(&command(&["MASTER", name]))?,
-        replicas: sentinel.call(&command(&["REPLICAS", name]))?,
+        master,
+        replicas,
+        hidden_replicas,
         others: sentinel.call(&command(&["SENTINELS", name]))?,
         resolves_names: text(&settings, "resolve-hostnames") == "yes",
     })
@@ -151,12 +162,14 @@ fn other_group(view: &View, all: &[&View]) -> Option<Finding> {
 }
 
 /// `differs` says that an earlier sentinel of the same group has named another master.
-fn promotion(view: &View, master: Option<&Facts>, differs: bool) -> Finding {
+fn promotion(view: &View, servers: &[&Facts], differs: bool) -> Finding {
     let is_fit = |it: &&Entry| is_up(it) && number(it, "slave-priority") > 0;
-    let fit = view.replicas.iter().filter(is_fit).count();
-    let known = view.replicas.len().max(master.map_or(0, |it| it.replicas.len()));
+    let fit_hidden = fit_hidden_replicas(view, servers);
+    let fit = view.replicas.iter().filter(is_fit).count() + fit_hidden.unwrap_or(0);
+    let watched = view.replicas.len() + view.hidden_replicas;
+    let known = watched.max(servers.first().map_or(0, |master| master.replicas.len()));
     let count = format!("can promote {fit} of {known} replicas");
-    let cure = match view.replicas.len() < known {
+    let cure = match watched < known {
         true if !view.resolves_names => {
             "if replicas announce names: SENTINEL CONFIG SET resolve-hostnames yes; else wait 10 s"
         }
@@ -173,6 +186,8 @@ fn promotion(view: &View, master: Option<&Facts>, differs: bool) -> Finding {
         fail("names another master than a sentinel above", cure)
     } else if known == 0 {
         warn("knows no replica that could replace the master", "add two replicas")
+    } else if view.hidden_replicas > 0 && fit_hidden.is_none() {
+        skip("knows replicas with replica-announced no", "this check needs INFO from the master")
     } else if fit == 0 {
         fail(count, cure)
     } else if fit < known {
@@ -180,6 +195,16 @@ fn promotion(view: &View, master: Option<&Facts>, differs: bool) -> Finding {
     } else {
         pass(count)
     }
+}
+
+/// A sentinel tells only the number of its hidden replicas. So this counts the master's connected
+/// replicas that the sentinel does not list. Returns `None` if the master does not show them.
+fn fit_hidden_replicas(view: &View, servers: &[&Facts]) -> Option<usize> {
+    let (master, replicas) = servers.split_first().filter(|(master, _)| master.is_master())?;
+    let listed = view.replicas.iter().filter(|it| is_up(it)).count();
+    let connected = master.replicas.len().saturating_sub(listed).min(view.hidden_replicas);
+    let hidden = replicas.iter().filter(|it| it.number("replica_announced") == Some(0));
+    Some(connected.saturating_sub(hidden.filter(|it| !it.can_be_promoted()).count()))
 }
 
 fn delays(view: &View, name: &str) -> Finding {
