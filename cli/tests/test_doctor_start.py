@@ -279,7 +279,7 @@ def test_a_setting_that_a_restart_would_undo(site: Site, setting: str, before: s
     assert f"changes {setting}" in faults(site)["WARN saved"]["text"]
 
 
-def test_a_start_that_loses_the_keys(site: Site) -> None:
+def test_a_start_that_would_lose_the_keys(site: Site) -> None:
     site.server.call("SET", "k", "data")
     site.server.call("SAVE")
     replace(site, LINE, f"{LINE}\nappendonly yes")
@@ -287,8 +287,8 @@ def test_a_start_that_loses_the_keys(site: Site) -> None:
     replace(site, "appendonly yes", f"dir {site.folder}")
     assert "changes dir" in faults(site)["WARN saved"]["text"]
     replace(site, f"dir {site.folder}", "appendonly yes")
-    assert restarts(site)
-    assert site.server.client.dbsize() == 0
+    assert not restarts(site)
+    assert "overwrite its snapshot" in (site.server.folder / "log").read_text()
 
 
 @pytest.mark.parametrize(
