@@ -2,8 +2,6 @@
 
 mod access;
 mod config_file;
-mod default_rights;
-mod default_user;
 mod facts;
 mod failover;
 mod finding;
@@ -54,7 +52,6 @@ const CHECKS: &[(&str, Check)] = &[
     ("appendonly", |facts, _| settings::appendonly(facts)),
     ("appendfsync", |facts, _| settings::appendfsync(facts)),
     ("aof-preamble", |facts, _| settings::preamble(facts)),
-    ("aof-user", |facts, _| default_user::check(facts)),
     ("snapshots", |facts, _| settings::snapshots(facts)),
     ("eviction", |facts, _| settings::eviction(facts)),
     ("memory", |facts, _| settings::memory(facts)),
