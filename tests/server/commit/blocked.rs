@@ -58,10 +58,13 @@ fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
 
         # Nothing tells in advance that another kind of module will block the writer.
         NEIGHBOUR.HIDE
-        alice: LOCK.COMMIT k t1 2 INCR n    -> UNBLOCKED the commands of the commit may have run...
         CALL LOCK.COMMIT k t1 2 INCR n      -> UNBLOCKED the commands of the commit may have run...
-        alice: GET n                        -> 3
         ",
     );
+    at.check(match at.server.version().lets_subscribers_wait() {
+        true => "alice: LOCK.COMMIT k t1 2 INCR n -> [3]",
+        false => "alice: LOCK.COMMIT k t1 2 INCR n -> UNBLOCKED the commands of the commit may...",
+    });
+    at.check("alice: GET n -> 3");
     at.server.assert_healthy();
 }

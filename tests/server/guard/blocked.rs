@@ -115,8 +115,15 @@ fn a_client_that_cannot_wait_is_refused_beside_a_search_index() {
         # Nothing tells in advance that another kind of module will block the writer.
         NEIGHBOUR.HIDE
         alice: LOCK.GUARD k t1 DEL none -> 0
-        alice: LOCK.GUARD k t1 INCR n   -> UNBLOCKED the guarded command has run...
         CALL LOCK.GUARD k t1 INCR n     -> UNBLOCKED the guarded command has run...
+        ",
+    );
+    at.check(match at.server.version().lets_subscribers_wait() {
+        true => "alice: LOCK.GUARD k t1 INCR n -> 4",
+        false => "alice: LOCK.GUARD k t1 INCR n -> UNBLOCKED the guarded command has run...",
+    });
+    at.check(
+        "
         LOCK.GUARD k t1 INCR n          -> 5
         alice: PING                     -> PONG
         ",

@@ -216,6 +216,10 @@ fn check_output_limit(subscribe: &str, command: &str) {
             "client-output-buffer-limit normal 1mb 0 0",
             "client-output-buffer-limit pubsub 1mb 0 0",
         ]);
+        // Valkey 9 counts a long string only when it writes it, and then the grant looks delivered.
+        // Other servers lack these settings.
+        at.call("", "CONFIG SET min-string-size-avoid-copy-reply 0");
+        at.call("", "CONFIG SET min-string-size-avoid-copy-reply-threaded 0");
         at.check("bob: HELLO 3");
         at.check(subscribe);
         at.check(QUEUE);
