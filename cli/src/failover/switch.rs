@@ -22,6 +22,32 @@ pub struct Promotion {
     pub pause: Pause,
 }
 
+/// How far the sentinels have come.
+enum Progress {
+    /// None is at work: none has been asked yet, or the last one has stopped or given up.
+    Idle,
+    /// One may be promoting a replica.
+    Promoting,
+    /// One names a successor, but that news would not survive its stop.
+    Named,
+    KnownWidely,
+}
+
+/// What the program knows of the replicas.
+enum Replicas {
+    /// They have not been asked yet, or a sentinel may have changed them since.
+    Unread,
+    /// Their states, as they were before the latest renewal of the pause.
+    Read(Vec<Result<State>>),
+}
+
+impl Replicas {
+    /// Asks each replica. The master knows their offsets too, but hears them only once a second.
+    fn read(group: &mut Group) -> Self {
+        Self::Read(group.replicas.iter_mut().map(Member::state).collect())
+    }
+}
+
 pub fn promote(group: &mut Group, sentinels: &mut Sentinels, stop: &Stop) -> Result<Promotion> {
     let pause = Pause::prepare(group).map_err(|it| it.and("nothing has changed"))?;
     let outcome = pause
@@ -53,38 +79,41 @@ fn await_successor(
     pause: &Pause,
     stop: &Stop,
 ) -> Result {
-    // The replicas, as they were before the latest renewal of the pause.
-    let mut replicas = Vec::new();
+    let mut replicas = Replicas::Unread;
     while pause.length() < MAX_PAUSE {
         let master = pause.renew(&mut group.master);
         sentinels.refresh();
-        match successor(group, sentinels) {
-            Some(report) if is_known_widely(report, sentinels) => return Ok(()),
-            Some(_) => continue,
-            None if sentinels.are_failing_over() => {
-                replicas.clear();
-                continue;
-            }
-            None => {}
-        }
-        if !replicas.is_empty() {
-            // A sentinel that has stopped can leave a promoted replica behind.
-            if !replicas.iter().flatten().any(State::is_master) {
-                stop.check()?;
-            }
-            match check_level(group, &master?, &replicas) {
-                Ok(()) => {
-                    sentinels.ask_next()?;
-                    continue;
+        replicas = match (progress(group, sentinels), replicas) {
+            (Progress::KnownWidely, _) => return Ok(()),
+            (Progress::Named, replicas) => replicas,
+            (Progress::Promoting, _) => Replicas::Unread,
+            (Progress::Idle, Replicas::Unread) => Replicas::read(group),
+            (Progress::Idle, Replicas::Read(states)) => {
+                // A sentinel that has stopped can leave a promoted replica behind.
+                if !states.iter().flatten().any(State::is_master) {
+                    stop.check()?;
                 }
-                Err(failure) if pause.length() > LEVEL_TIME => return Err(failure),
-                Err(_) => {}
+                match check_level(group, &master?, &states) {
+                    Ok(()) => {
+                        sentinels.ask_next()?;
+                        Replicas::Read(states)
+                    }
+                    Err(failure) if pause.length() > LEVEL_TIME => return Err(failure),
+                    Err(_) => Replicas::read(group),
+                }
             }
-        }
-        // The master knows their offsets too, but they report to it only once a second.
-        replicas = group.replicas.iter_mut().map(|replica| replica.state()).collect();
+        };
     }
     Err(no_successor())
+}
+
+fn progress(group: &Group, sentinels: &Sentinels) -> Progress {
+    match successor(group, sentinels) {
+        Some(report) if is_known_widely(report, sentinels) => Progress::KnownWidely,
+        Some(_) => Progress::Named,
+        None if sentinels.are_failing_over() => Progress::Promoting,
+        None => Progress::Idle,
+    }
 }
 
 /// Returns the report that names the latest master, if that is a new one.
