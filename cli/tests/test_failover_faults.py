@@ -13,7 +13,17 @@ from processes import Process
 from servers import PATIENCE_S, Server, eventually
 from setups import is_master
 from site_under_test import Site, url
-from watched_group import LEASE_MS, PING_PERIOD, Group, await_rounds, calls, expect_no_pause, keeping_writes, named_port
+from watched_group import (
+    LEASE_MS,
+    PING_PERIOD,
+    Group,
+    await_rounds,
+    calls,
+    expect_no_pause,
+    keeping_writes,
+    named_port,
+    saved_masters,
+)
 
 
 def start_beside_lag(group: Group) -> Process:
@@ -157,7 +167,7 @@ def test_it_goes_back_if_the_only_sentinel_stops_after_the_promotion(site: Site)
     assert list(filter(is_master, group.servers)) == [group.old]
     expect_no_pause(group.old)
     for replica in group.replicas:
-        assert f"replicaof 127.0.0.1 {group.old.port}" in (replica.folder / "redis.conf").read_text()
+        assert saved_masters(replica) == [["127.0.0.1", str(group.old.port)]]
 
 
 def test_it_ends_a_failover_that_promotes_nobody(site: Site) -> None:

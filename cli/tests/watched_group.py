@@ -1,5 +1,6 @@
 """A group with sentinels, and clients that notice what a failover loses."""
 
+import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -107,8 +108,7 @@ class Group:
         assert master is not self.old
         for server in self.servers:
             saved = (server.folder / "redis.conf").read_text().splitlines()
-            roles = [line for line in saved if line.startswith("replicaof")]
-            assert roles == ([] if server is master else [f"replicaof 127.0.0.1 {master.port}"])
+            assert saved_masters(server) == ([] if server is master else [["127.0.0.1", str(master.port)]])
             assert f"{PING_PERIOD} 1000000" not in saved
         return master
 
@@ -125,6 +125,12 @@ def production(site: Site) -> Iterator[SentinelProduction]:
 
 def named_port(sentinel: Server) -> int:
     return int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1])
+
+
+def saved_masters(server: Server) -> list[list[str]]:
+    """Returns the host and the port of each `replicaof` in the server's file. Valkey 9.2 quotes the host."""
+    lines = (server.folder / "redis.conf").read_text().splitlines()
+    return [shlex.split(line)[1:] for line in lines if line.startswith("replicaof")]
 
 
 def calls(server: Server, command: str) -> int:
