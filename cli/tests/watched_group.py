@@ -95,7 +95,11 @@ class Group:
     def expect_one_master(self, period: int = 10) -> Server:
         """Checks, without waiting, what the program promises with the exit code 0."""
         (master,) = filter(is_master, self.servers)
-        assert {named_port(it) for it in self.sentinels if it.process.poll() is None} == {master.port}
+        for sentinel in self.sentinels:
+            if sentinel.process.poll() is None:
+                entry = sentinel.call("SENTINEL", "MASTER", "main")
+                assert named_port(sentinel) == int(entry["port"]) == master.port
+                assert "failover_in_progress" not in entry["flags"]
         for server in self.servers:
             info = server.client.info("replication")
             assert server is master or (info["master_port"], info["master_link_status"]) == (master.port, "up")

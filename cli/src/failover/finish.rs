@@ -142,8 +142,14 @@ fn check_recovery(
     }
     new.try_write()?;
     sentinels.latest()?;
-    match sentinels.reports().find(|report| !report.names(place, &new.id())) {
-        Some(report) => Err(report.failure(&format!("names {}", name_of(&report.named)))),
-        None => Ok(()),
+    for report in sentinels.reports() {
+        if !report.names(place, &new.id()) {
+            return Err(report.failure(&format!("names {}", name_of(&report.named))));
+        }
+        // Until then, SENTINEL MASTERS names the old master, and some client libraries ask that.
+        if report.is_failing_over() {
+            return Err(report.failure("has not ended its failover"));
+        }
     }
+    Ok(())
 }
