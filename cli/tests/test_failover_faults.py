@@ -4,8 +4,6 @@ import re
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 from doctor_report import faults
@@ -20,7 +18,9 @@ from watched_group import (
     await_rounds,
     calls,
     expect_no_pause,
+    hiding_promotion,
     keeping_writes,
+    logged_commands,
     named_port,
     saved_masters,
 )
@@ -33,14 +33,6 @@ def start_beside_lag(group: Group) -> Process:
     program = group.start_failover()
     group.await_pause()
     return program
-
-
-@contextmanager
-def hiding_promotion(group: Group) -> Iterator[None]:
-    """Keeps the sentinel from noticing a promotion. Its next INFO can come within milliseconds, before a test acts."""
-    group.sentinel.call("SENTINEL", "SET", "main", "rename-command", "INFO", "WRONG")
-    yield
-    group.sentinel.call("SENTINEL", "SET", "main", "rename-command", "INFO", "INFO")
 
 
 def expect_former_state(group: Group) -> None:
@@ -205,7 +197,8 @@ def test_a_signal_after_the_promotion_lets_it_finish(site: Site, number: signal.
         group.expect_new_master()
 
 
-def test_after_kill_9_the_pause_ends_and_doctor_finds_the_period(site: Site) -> None:
+def test_after_an_early_kill_the_pause_ends_soon_and_doctor_finds_the_period(site: Site) -> None:
+    """No sentinel has been asked. The long pause would outlast the timeout of the test's client."""
     group = Group(site, f"{PING_PERIOD} 7")
     start_beside_lag(group).kill()
     group.replicas[0].call("CLIENT", "UNPAUSE")
@@ -232,13 +225,19 @@ def test_it_reports_a_write_that_has_passed_the_pause(site: Site) -> None:
 
 def test_an_old_master_that_refuses_to_follow_stays_paused(site: Site) -> None:
     group = Group(site)
-    with hiding_promotion(group):
-        program = group.start_failover()
-        group.await_promotion()
-        group.old.call("ACL", "SETUSER", "default", "-replicaof")
-    assert "'replicaof'" in program.read()
+    with socket.create_connection(("127.0.0.1", group.old.port), PATIENCE_S) as waiting:
+        with hiding_promotion(group):
+            program = group.start_failover()
+            group.await_promotion()
+            group.old.call("ACL", "SETUSER", "default", "-replicaof")
+            group.old.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+            waiting.sendall(b"LOCK.ACQUIRE late bob 30000\r\n")
+        assert "'replicaof'" in program.read()
     assert program.wait() == 69
-    assert calls(group.old, "client|unpause") == 0
+    assert not group.old.call("EXISTS", "late")
+    pauses = [it for it in logged_commands(group.old) if "PAUSE" in it]
+    assert pauses[-1].startswith("CLIENT PAUSE")
+    assert int(pauses[-1].split()[2]) > 5000
 
 
 def test_the_master_dies_after_the_promotion(site: Site) -> None:
@@ -250,6 +249,7 @@ def test_the_master_dies_after_the_promotion(site: Site) -> None:
             group.old.kill()
         assert program.wait() == 69
     eventually("the other replica follows", lambda: new.client.info()["connected_slaves"] == 1)
+    eventually("the sentinel has ended its failover", lambda: "+switch-master" in log(group.sentinel))
     assert group.expect_one_master() is new
 
 

@@ -65,6 +65,11 @@ class Group:
         port = self.find_master()
         return next(server for server in self.servers if server.port == port)
 
+    def suspect_after(self, ms: int) -> None:
+        """Sets `down-after-milliseconds`, and a quorum that the sentinels cannot reach."""
+        for sentinel in self.sentinels:
+            sentinel.call("SENTINEL", "SET", "main", "down-after-milliseconds", ms, "quorum", len(self.sentinels) + 1)
+
     def slow_down_snapshots(self) -> None:
         keys = 600
         self.old.client.mset({f"other:{number}": number for number in range(keys)})
@@ -118,6 +123,14 @@ class Group:
 
 
 @contextmanager
+def hiding_promotion(group: Group) -> Iterator[None]:
+    """Keeps the first sentinel from noticing a promotion. Its next INFO can come before a test acts."""
+    group.sentinels[0].call("SENTINEL", "SET", "main", "rename-command", "INFO", "WRONG")
+    yield
+    group.sentinels[0].call("SENTINEL", "SET", "main", "rename-command", "INFO", "INFO")
+
+
+@contextmanager
 def production(site: Site) -> Iterator[SentinelProduction]:
     folder = site.folder / "production"
     folder.mkdir()
@@ -141,6 +154,13 @@ def calls(server: Server, command: str) -> int:
     return int(server.client.info("commandstats").get(f"cmdstat_{command}", {"calls": 0})["calls"])
 
 
+def logged_commands(server: Server) -> list[str]:
+    """Returns the commands of the slow log, the oldest first."""
+    # The module's own commands have binary arguments.
+    with redis.Redis("127.0.0.1", server.port, decode_responses=True, encoding_errors="replace") as client:
+        return [" ".join(entry[3]) for entry in reversed(call(client, "SLOWLOG", "GET", -1))]
+
+
 def await_rounds(server: Server, command: str) -> None:
     """Waits until the program has sent this command several more times."""
     before = calls(server, command)
@@ -148,7 +168,7 @@ def await_rounds(server: Server, command: str) -> None:
 
 
 def expect_no_pause(server: Server) -> None:
-    """A pause that the program has left would last for five seconds."""
+    """A pause that the program has left would last for at least five seconds."""
     with redis.Redis("127.0.0.1", server.port, socket_timeout=3, retry=Retry(NoBackoff(), 0)) as client:
         client.delete("nothing")
 

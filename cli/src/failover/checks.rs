@@ -2,14 +2,15 @@
 
 use super::group::Group;
 use super::member::Member;
-use super::sentinel::{Entry, Report};
+use super::sentinel::Report;
 use super::sentinels::Sentinels;
 use super::stop::Stop;
-use super::{name_of, permissions};
+use super::{Place, name_of, permissions};
 use crate::clock::now;
 use crate::failure::{Failure, Result};
 use crate::server::{beside, has_failed_login};
 use redis_lock_client::redis::{ConnectionInfo, cmd};
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
@@ -100,6 +101,7 @@ fn check(
     for report in sentinels.reports() {
         check_sentinel(report, latest, &master)?;
     }
+    check_roles(sentinels, known)?;
     let mut group = Group::gather(master, sentinels)?;
     check_servers(&mut group, sentinels)?;
     for report in sentinels.reports() {
@@ -134,20 +136,39 @@ fn claim(master: &mut Member) -> Result {
     Ok(())
 }
 
-fn check_sentinel(report: &Report, latest: &Report, master: &Member) -> Checked {
+fn check_sentinel(report: &Report, latest: &Report, master: &Member) -> Result {
     if report.is_failing_over() {
-        return Err(report.failure("is in another failover").into());
+        return Err(report.failure("is in another failover"));
     }
     if !report.names(&latest.named, &master.id()) {
         let problem = format!("names {}, and not {}", name_of(&report.named), master.name());
-        return Err(report.failure(&problem).into());
+        return Err(report.failure(&problem));
     }
-    // Just after a failover, a sentinel can have missed the old master's demotion. If that server
-    // were promoted now, the sentinel would take it for a stray master, and demote it at once.
-    let is_mistaken = |entry: &&Entry| entry.is_up() && entry.was_master();
-    if let Some(entry) = report.replicas.iter().find(is_mistaken) {
-        let problem = format!("takes {} for a second master", name_of(&entry.place()));
-        return Err(Obstacle { failure: report.failure(&problem), patience: ROLE_PATIENCE });
+    Ok(())
+}
+
+/// Fails while a sentinel takes a server for a second master, as it can after another failover:
+///
+/// - It may have missed the old master's demotion. If that server were promoted now, the sentinel
+///   would demote it at once.
+/// - A killed run may have left the old master paused, so that it looks down. After a new failover,
+///   the sentinels would demote it too late.
+fn check_roles(sentinels: &Sentinels, known: &ConnectionInfo) -> Checked {
+    let mut visited = BTreeSet::new();
+    let mut answers_as_master = |place: Place| {
+        let host = beside(known, &place.0, place.1);
+        visited.insert(place) && Member::visit(host).is_ok_and(|it| it.at_start.is_master())
+    };
+    for report in sentinels.reports() {
+        for entry in report.replicas.iter().filter(|it| it.was_master()) {
+            if entry.is_up() || answers_as_master(entry.place()) {
+                let problem = format!("takes {} for a second master", name_of(&entry.place()));
+                return Err(Obstacle {
+                    failure: report.failure(&problem),
+                    patience: ROLE_PATIENCE,
+                });
+            }
+        }
     }
     Ok(())
 }

@@ -72,8 +72,8 @@ impl Member {
         }
     }
 
-    pub fn follow(&mut self, (host, port): &Place) -> Result {
-        self.link.call(cmd("REPLICAOF").arg(host).arg(port))
+    pub fn follow(&mut self, master: &Place) -> Result {
+        self.link.call(&replicaof(master))
     }
 
     /// Writes the server's role into its file, as Sentinel does.
@@ -97,6 +97,10 @@ impl Member {
             _ => Ok(()),
         }
     }
+}
+
+pub fn replicaof((host, port): &Place) -> Cmd {
+    cmd("REPLICAOF").arg(host).arg(port).clone()
 }
 
 pub fn write_probe() -> Cmd {

@@ -9,6 +9,7 @@
 //! 3. [`finish`] makes the other servers follow the new master, and checks the outcome.
 
 mod checks;
+mod demotion;
 mod finish;
 mod group;
 mod link;

@@ -1,14 +1,19 @@
 //! Keeps the master from writing anything, so that the replicas can catch up with it.
+//!
+//! The pause must be safe without the program, which can be killed or stall at any moment. It is
+//! short until a sentinel may promote a replica, and then lasts until the sentinels' [`demotion`].
 
 use super::group::Group;
-use super::member::{Member, State};
+use super::member::{Member, State, replicaof};
+use super::sentinels::Sentinels;
+use super::{Place, demotion};
 use crate::clock::now;
 use crate::failure::Result;
-use redis_lock_client::redis::cmd;
+use redis_lock_client::redis::{Cmd, cmd, pipe};
 use std::time::Duration;
 
-/// The program renews the pause all the time. After `kill -9`, the pause ends by itself.
-const PAUSE_MS: u64 = 5_000;
+/// The program renews this pause all the time. A server keeps the later end of two pauses.
+const SHORT_PAUSE: Duration = Duration::from_secs(5);
 
 /// Even a paused master sends pings. They would put the other servers ahead of the new master,
 /// and each would need a full synchronization.
@@ -20,6 +25,15 @@ pub struct Pause {
     /// The master's own period of pings.
     period_s: u64,
     start: Duration,
+    term: Term,
+}
+
+/// When the pause ends if the program does nothing more.
+enum Term {
+    /// Soon after its latest renewal.
+    Short,
+    /// At this time, when the sentinels demote the old master.
+    Until(Duration),
 }
 
 impl Pause {
@@ -34,24 +48,48 @@ impl Pause {
                 break;
             }
         }
-        Ok(Self { period_s, start: now() })
+        Ok(Self { period_s, start: now(), term: Term::Short })
     }
 
     pub fn stop_pings(&self, master: &mut Member) -> Result {
         master.link.call(cmd("CONFIG").arg("SET").arg(PING_PERIOD).arg(NO_PINGS_S))
     }
 
-    /// Begins or prolongs the pause, and returns the state of the paused master.
+    /// Begins or renews the short pause, and returns the state of the paused master.
     pub fn renew(&self, master: &mut Member) -> Result<State> {
-        master.link.call::<()>(cmd("CLIENT").arg("PAUSE").arg(PAUSE_MS).arg("WRITE"))?;
-        let state = master.state()?;
-        if state.id() != master.id() {
-            Err(master.failure("has restarted"))
-        } else if !state.is_master() {
-            Err(master.failure("has become a replica"))
-        } else {
-            Ok(state)
+        pause_for(SHORT_PAUSE, master)
+    }
+
+    /// Makes the pause outlast a failover that begins now, and returns the state of the master.
+    pub fn prolong(&mut self, master: &mut Member, sentinels: &Sentinels) -> Result<State> {
+        let length = demotion::pause_length(sentinels);
+        // Without a reply, the command may still have run.
+        self.term = Term::Until(now() + length);
+        pause_for(length, master)
+    }
+
+    /// Returns the rest of the long pause, which is zero before [`Self::prolong`].
+    pub fn rest(&self) -> Duration {
+        match self.term {
+            Term::Short => Duration::ZERO,
+            Term::Until(end) => end.saturating_sub(now()),
         }
+    }
+
+    /// Makes the old master a replica, and cuts its pause to the short one. If it refuses to follow,
+    /// its long pause stays, because it would lose all further writes.
+    pub fn demote(&self, old: &mut Member, successor: &Place) -> Result {
+        // A paused replica applies nothing, so no kill may come between these commands. The server
+        // runs them in one go. A transaction would need the permission for EXEC.
+        let mut steps = pipe();
+        steps.add_command(replicaof(successor));
+        steps.cmd("CLIENT").arg("UNPAUSE");
+        steps.add_command(client_pause(SHORT_PAUSE));
+        let outcome = old.link.call_all(&steps);
+        if outcome.is_err() && self.renew(old).is_ok() {
+            pause_for(self.rest(), old)?;
+        }
+        outcome
     }
 
     pub fn length(&self) -> Duration {
@@ -68,4 +106,20 @@ impl Pause {
         outcome
             .map_err(|it| it.and(&format!("if it runs, set its {PING_PERIOD} back to {period_s}")))
     }
+}
+
+fn pause_for(length: Duration, master: &mut Member) -> Result<State> {
+    master.link.call::<()>(&client_pause(length))?;
+    let state = master.state()?;
+    if state.id() != master.id() {
+        Err(master.failure("has restarted"))
+    } else if !state.is_master() {
+        Err(master.failure("has become a replica"))
+    } else {
+        Ok(state)
+    }
+}
+
+fn client_pause(length: Duration) -> Cmd {
+    cmd("CLIENT").arg("PAUSE").arg(length.as_millis()).arg("WRITE").clone()
 }

@@ -6,6 +6,7 @@ use crate::failure::{FAILED, Failure, Result};
 use crate::server::{Server, explain};
 use redis_lock_client::redis::{ConnectionInfo, InfoDict, cmd, pipe};
 use std::collections::HashMap;
+use std::time::Duration;
 
 /// No master has this name, so a command with it shows only whether it is permitted.
 const NO_MASTER: &str = "redis-lock: no master";
@@ -113,6 +114,12 @@ impl Report {
     /// Returns the number that rises with each new master.
     pub fn epoch(&self) -> u64 {
         self.master.text("config-epoch").parse().unwrap_or_default()
+    }
+
+    /// Returns for how long a server may be silent before the sentinel suspects it.
+    pub fn down_after(&self) -> Duration {
+        let ms = self.master.text("down-after-milliseconds").parse().unwrap_or_default();
+        Duration::from_millis(ms)
     }
 
     pub fn is_failing_over(&self) -> bool {

@@ -3,6 +3,7 @@
 
 use super::member::Member;
 use super::sentinel::{Order, Report, Sentinel};
+use crate::clock::now;
 use crate::failure::{Failure, NO_SERVER, Result};
 use crate::server::{beside, more_telling};
 use redis_lock_client::redis::{ConnectionInfo, RedisConnectionInfo};
@@ -27,6 +28,8 @@ struct Watched {
     updates: Receiver<Update>,
     /// `None` until the first try has ended.
     report: Option<Result<Report>>,
+    /// When the try for that report began.
+    asked_at: Duration,
     request: Request,
 }
 
@@ -42,6 +45,7 @@ struct Update {
     /// The outcome of an order, which the sentinel has got before this report.
     outcome: Option<Result>,
     report: Result<Report>,
+    asked_at: Duration,
 }
 
 impl Sentinels {
@@ -79,7 +83,14 @@ impl Sentinels {
         let (update_sender, updates) = channel();
         let sentinel = Sentinel::new(host.clone(), &self.master_name);
         thread::Builder::new().spawn(move || attend(sentinel, &order_receiver, &update_sender))?;
-        self.all.push(Watched { host, orders, updates, report: None, request: Request::None });
+        self.all.push(Watched {
+            host,
+            orders,
+            updates,
+            report: None,
+            asked_at: Duration::ZERO,
+            request: Request::None,
+        });
         Ok(())
     }
 
@@ -89,6 +100,7 @@ impl Sentinels {
         for watched in &mut self.all {
             for update in watched.updates.try_iter() {
                 watched.report = Some(update.report);
+                watched.asked_at = update.asked_at;
                 if let Some(outcome) = update.outcome {
                     watched.request = Request::Ended(outcome);
                 }
@@ -99,6 +111,15 @@ impl Sentinels {
     /// The timeouts of the connections limit this wait.
     fn await_reports(&mut self) {
         while self.all.iter().any(|it| it.report.is_none() || it.is_awaited()) {
+            self.refresh();
+        }
+    }
+
+    /// Waits for reports that are newer than this call. After a stall of the program, the older ones
+    /// can lack a whole failover.
+    fn await_new_reports(&mut self) {
+        let start = now();
+        while self.all.iter().any(|it| it.asked_at < start) {
             self.refresh();
         }
     }
@@ -157,6 +178,9 @@ impl Sentinels {
     /// Ends the failovers that have not named a successor. Otherwise, a sentinel could promote a
     /// replica after the pause.
     pub fn abort(&mut self) {
+        if self.have_orders() {
+            self.await_new_reports();
+        }
         self.await_reports();
         let is_undecided = |it: &Report| it.is_failing_over() && it.named == it.master.place();
         for watched in &mut self.all {
@@ -198,6 +222,7 @@ impl Watched {
 /// Asks one sentinel again and again, until the program no longer listens.
 fn attend(mut sentinel: Sentinel, orders: &Receiver<Order>, updates: &Sender<Update>) {
     let mut outcome: Option<Result> = None;
+    let mut asked_at = now();
     loop {
         let report = match &outcome {
             // A second timeout would only delay the order to the next sentinel.
@@ -205,11 +230,13 @@ fn attend(mut sentinel: Sentinel, orders: &Receiver<Order>, updates: &Sender<Upd
             _ => sentinel.report(),
         };
         let silence = report.as_ref().err().cloned();
-        if updates.send(Update { outcome, report }).is_err() {
+        if updates.send(Update { outcome, report, asked_at }).is_err() {
             return;
         }
         let period = if silence.is_some() { RETRY_PERIOD } else { PERIOD };
-        outcome = match (orders.recv_timeout(period), silence) {
+        let order = orders.recv_timeout(period);
+        asked_at = now();
+        outcome = match (order, silence) {
             // A frozen sentinel would run the order when it resumes, perhaps after the pause.
             (Ok(_), Some(failure)) => Some(Err(failure)),
             (Ok(order), None) => Some(sentinel.obey(order)),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// How long the replicas have to catch up. The packages' paused commits time out after 3 s.
 const LEVEL_TIME: Duration = Duration::from_millis(2_500);
-/// The longest pause. It lets one sentinel after another fall silent before the third succeeds.
+/// The sentinels' time. It lets one sentinel after another fall silent before the third succeeds.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// The sentinels name a new master, and the old one is still paused.
@@ -26,10 +26,9 @@ pub struct Promotion {
 enum Progress {
     /// None is at work: none has been asked yet, or the last one has stopped or given up.
     Idle,
-    /// One may be promoting a replica.
+    /// One may be promoting a replica, or is still the only one that names it.
     Promoting,
-    /// One names a successor, but that news would not survive its stop.
-    Named,
+    /// They name a successor, and that news survives the stop of one of them.
     KnownWidely,
 }
 
@@ -49,10 +48,10 @@ impl Replicas {
 }
 
 pub fn promote(group: &mut Group, sentinels: &mut Sentinels, stop: &Stop) -> Result<Promotion> {
-    let pause = Pause::prepare(group).map_err(|it| it.and("nothing has changed"))?;
+    let mut pause = Pause::prepare(group).map_err(|it| it.and("nothing has changed"))?;
     let outcome = pause
         .stop_pings(&mut group.master)
-        .and_then(|()| await_successor(group, sentinels, &pause, stop));
+        .and_then(|()| await_successor(group, sentinels, &mut pause, stop));
     if outcome.is_err() {
         sentinels.abort();
     }
@@ -76,7 +75,7 @@ fn no_successor() -> Failure {
 fn await_successor(
     group: &mut Group,
     sentinels: &mut Sentinels,
-    pause: &Pause,
+    pause: &mut Pause,
     stop: &Stop,
 ) -> Result {
     let mut replicas = Replicas::Unread;
@@ -85,8 +84,13 @@ fn await_successor(
         sentinels.refresh();
         replicas = match (progress(group, sentinels), replicas) {
             (Progress::KnownWidely, _) => return Ok(()),
-            (Progress::Named, replicas) => replicas,
-            (Progress::Promoting, _) => Replicas::Unread,
+            (Progress::Promoting, _) => {
+                // The sentinels may have begun by themselves. They go on even if this step fails.
+                if pause.rest().is_zero() {
+                    let _ = pause.prolong(&mut group.master, sentinels);
+                }
+                Replicas::Unread
+            }
             (Progress::Idle, Replicas::Unread) => Replicas::read(group),
             (Progress::Idle, Replicas::Read(states)) => {
                 // A sentinel that has stopped can leave a promoted replica behind.
@@ -95,8 +99,11 @@ fn await_successor(
                 }
                 match check_level(group, &master?, &states) {
                     Ok(()) => {
+                        let master = pause.prolong(&mut group.master, sentinels)?;
+                        // Writes have passed if this program has just stalled for the short pause.
+                        check_level(group, &master, &states)?;
                         sentinels.ask_next()?;
-                        Replicas::Read(states)
+                        Replicas::Unread
                     }
                     Err(failure) if pause.length() > LEVEL_TIME => return Err(failure),
                     Err(_) => Replicas::read(group),
@@ -110,7 +117,7 @@ fn await_successor(
 fn progress(group: &Group, sentinels: &Sentinels) -> Progress {
     match successor(group, sentinels) {
         Some(report) if is_known_widely(report, sentinels) => Progress::KnownWidely,
-        Some(_) => Progress::Named,
+        Some(_) => Progress::Promoting,
         None if sentinels.are_failing_over() => Progress::Promoting,
         None => Progress::Idle,
     }
@@ -145,7 +152,10 @@ fn go_back(group: &mut Group, sentinels: &Sentinels, pause: &Pause, cause: Failu
     let master = &mut group.master;
     // The replicas must not be led back to a master that may have lost its data.
     if let Err(failure) = pause.renew(master) {
-        let _ = pause.end(master).and_then(|()| pause.resume_pings(master));
+        // A silent master keeps its pause, because the sentinels may replace it before it resumes.
+        if master.link.is_open() {
+            let _ = pause.end(master).and_then(|()| pause.resume_pings(master));
+        }
         let advice = "the sentinels decide now, so run doctor";
         return match failure.message == cause.message {
             true => cause.and(advice),
