@@ -1,5 +1,7 @@
 """`redis-lock failover` names what stands in its way, before it changes anything."""
 
+import re
+
 import pytest
 from servers import Server, eventually, free_port
 from setups import has_recovered
@@ -183,6 +185,17 @@ def test_it_waits_for_a_sentinel_that_takes_a_replica_for_a_second_master(site: 
     assert calls(group.old, "client|pause") == 0
     group.sentinel.call("SENTINEL", "DEBUG", "info-period", 1000)
     assert program.wait() == 0
+
+
+def test_the_sentinel_would_never_demote_a_paused_master(site: Site) -> None:
+    group = Group(site, module=False)
+    for ms in 5001, 14_999:
+        group.suspect_after(ms)
+        error = refusal(group, 1)
+        assert f"the sentinel {name(group.sentinel)} has down-after-milliseconds {ms}" in error
+    [cure] = re.findall("run (SENTINEL .*) on each sentinel", error)
+    group.sentinel.call(*cure.split())
+    site.shell("redis-lock failover")
 
 
 def test_from_names_no_server_of_the_group(site: Site) -> None:

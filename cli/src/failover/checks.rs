@@ -5,7 +5,7 @@ use super::member::Member;
 use super::sentinel::Report;
 use super::sentinels::Sentinels;
 use super::stop::Stop;
-use super::{Place, name_of, permissions};
+use super::{Place, demotion, name_of, permissions};
 use crate::clock::now;
 use crate::failure::{Failure, Result};
 use crate::server::{beside, has_failed_login};
@@ -100,6 +100,8 @@ fn check(
     claim(&mut master)?;
     for report in sentinels.reports() {
         check_sentinel(report, latest, &master)?;
+        demotion::check_down_after(report)
+            .map_err(|failure| Obstacle { failure, patience: Duration::ZERO })?;
     }
     check_roles(sentinels, known)?;
     let mut group = Group::gather(master, sentinels)?;

@@ -168,6 +168,10 @@ impl Entry {
         self.text("flags").split(',').any(|it| it == flag)
     }
 
+    pub fn name(&self) -> &str {
+        self.text("name")
+    }
+
     pub fn id(&self) -> &str {
         self.text("runid")
     }
