@@ -20,6 +20,7 @@ from watched_group import (
     expect_no_pause,
     hiding_promotion,
     keeping_writes,
+    log_commands,
     logged_commands,
     named_port,
     saved_masters,
@@ -49,6 +50,8 @@ def log(sentinel: Server) -> str:
 
 def test_it_promotes_nobody_while_a_replica_lags(site: Site) -> None:
     group = Group(site)
+    group.suspect_after(3000)
+    log_commands(group.old)
     program = start_beside_lag(group)
     error = program.read()
     assert f"127.0.0.1:{group.replicas[0].port} has not caught up" in error
@@ -56,6 +59,9 @@ def test_it_promotes_nobody_while_a_replica_lags(site: Site) -> None:
     assert program.wait() == 1
     assert "+try-failover" not in log(group.sentinel)
     expect_former_state(group)
+    # After a kill, the pause must end before it alarms the sentinel, or outlast its failover.
+    pauses = [it for it in logged_commands(group.old) if it.startswith("CLIENT PAUSE")]
+    assert set(pauses) == {"CLIENT PAUSE 1000 WRITE", "CLIENT PAUSE 42000 WRITE"}
 
 
 def test_it_promotes_nobody_while_a_replica_is_frozen(site: Site) -> None:
@@ -230,7 +236,7 @@ def test_an_old_master_that_refuses_to_follow_stays_paused(site: Site) -> None:
             program = group.start_failover()
             group.await_promotion()
             group.old.call("ACL", "SETUSER", "default", "-replicaof")
-            group.old.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+            log_commands(group.old)
             waiting.sendall(b"LOCK.ACQUIRE late bob 30000\r\n")
         assert "'replicaof'" in program.read()
     assert program.wait() == 69

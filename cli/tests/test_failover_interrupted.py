@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from processes import Process
 from servers import PATIENCE_S, Server, eventually
 from site_under_test import Site
-from watched_group import UNCONFIRMED, Group, hiding_promotion, keeping_writes, logged_commands
+from watched_group import UNCONFIRMED, Group, hiding_promotion, keeping_writes, log_commands, logged_commands
 
 LONG_PAUSE_S = 42
 # The program gives the sentinels 10 s.
@@ -86,7 +86,7 @@ def test_it_waits_for_a_stalled_master(site: Site) -> None:
 def test_the_pause_grows_with_the_sentinels_patience_and_shrinks_with_the_demotion(site: Site) -> None:
     group = Group(site)
     group.suspect_after(60_000)
-    group.old.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100_000)
+    log_commands(group.old)
     site.shell("redis-lock failover")
     commands = logged_commands(group.old)
     demotion = commands.index(f"REPLICAOF 127.0.0.1 {group.master.port}")

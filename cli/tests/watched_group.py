@@ -154,6 +154,11 @@ def calls(server: Server, command: str) -> int:
     return int(server.client.info("commandstats").get(f"cmdstat_{command}", {"calls": 0})["calls"])
 
 
+def log_commands(server: Server) -> None:
+    """Uses the slow log, because MONITOR leaves out an administrator's commands."""
+    server.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100_000)
+
+
 def logged_commands(server: Server) -> list[str]:
     """Returns the commands of the slow log, the oldest first."""
     # The module's own commands have binary arguments.
@@ -168,7 +173,7 @@ def await_rounds(server: Server, command: str) -> None:
 
 
 def expect_no_pause(server: Server) -> None:
-    """A pause that the program has left would last for at least five seconds."""
+    """A pause that the program has left would outlast this client's timeout."""
     with redis.Redis("127.0.0.1", server.port, socket_timeout=3, retry=Retry(NoBackoff(), 0)) as client:
         client.delete("nothing")
 

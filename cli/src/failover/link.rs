@@ -11,8 +11,7 @@ use std::time::Duration;
 /// A server or a sentinel counts as stopped if it is silent for this long.
 ///
 /// The time exceeds the two seconds after which a stalled sentinel enters its TILT mode. So a
-/// sentinel that resumes promotes nobody, and first hears what the next one has done. The time is
-/// also well below the length of a pause, so that one silent replica cannot let the pause end.
+/// sentinel that resumes promotes nobody, and first hears what the next one has done.
 const REPLY_TIME: Duration = Duration::from_millis(2_500);
 
 pub struct Link {

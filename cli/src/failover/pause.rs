@@ -1,10 +1,11 @@
 //! Keeps the master from writing anything, so that the replicas can catch up with it.
 //!
-//! The pause must be safe without the program, which can be killed or stall at any moment. It is
-//! short until a sentinel may promote a replica, and then lasts until the sentinels' [`demotion`].
+//! The pause must be safe without the program, which can be killed or stall at any moment. So it is
+//! either too short to alarm the sentinels, or lasts until their [`demotion`] of the old master.
 
 use super::group::Group;
 use super::member::{Member, State, replicaof};
+use super::sentinel::Report;
 use super::sentinels::Sentinels;
 use super::{Place, demotion};
 use crate::clock::now;
@@ -12,8 +13,8 @@ use crate::failure::Result;
 use redis_lock_client::redis::{Cmd, cmd, pipe};
 use std::time::Duration;
 
-/// The program renews this pause all the time. A server keeps the later end of two pauses.
-const SHORT_PAUSE: Duration = Duration::from_secs(5);
+/// The program renews the short pause all the time. A server keeps the later end of two pauses.
+const MAX_SHORT_PAUSE: Duration = Duration::from_secs(5);
 
 /// Even a paused master sends pings. They would put the other servers ahead of the new master,
 /// and each would need a full synchronization.
@@ -25,6 +26,8 @@ pub struct Pause {
     /// The master's own period of pings.
     period_s: u64,
     start: Duration,
+    /// The length of the short pause. A sentinel puts up with a silence of three times that.
+    short: Duration,
     term: Term,
 }
 
@@ -38,7 +41,7 @@ enum Term {
 
 impl Pause {
     /// Changes nothing yet.
-    pub fn prepare(group: &mut Group) -> Result<Self> {
+    pub fn prepare(group: &mut Group, sentinels: &Sentinels) -> Result<Self> {
         let mut period_s = DEFAULT_PERIOD_S;
         // If a killed run has left its value on the master, a replica knows the usual one.
         for member in group.members() {
@@ -48,7 +51,9 @@ impl Pause {
                 break;
             }
         }
-        Ok(Self { period_s, start: now(), term: Term::Short })
+        let thirds = sentinels.reports().map(Report::down_after).map(|it| it / 3);
+        let short = thirds.fold(MAX_SHORT_PAUSE, Duration::min);
+        Ok(Self { period_s, start: now(), short, term: Term::Short })
     }
 
     pub fn stop_pings(&self, master: &mut Member) -> Result {
@@ -57,7 +62,7 @@ impl Pause {
 
     /// Begins or renews the short pause, and returns the state of the paused master.
     pub fn renew(&self, master: &mut Member) -> Result<State> {
-        pause_for(SHORT_PAUSE, master)
+        pause_for(self.short, master)
     }
 
     /// Makes the pause outlast a failover that begins now, and returns the state of the master.
@@ -68,6 +73,11 @@ impl Pause {
         pause_for(length, master)
     }
 
+    /// Returns whether further renewals could make the sentinels take the master for dead.
+    pub fn may_alarm(&self) -> bool {
+        self.length() > self.short
+    }
+
     /// Returns the rest of the long pause, which is zero before [`Self::prolong`].
     pub fn rest(&self) -> Duration {
         match self.term {
@@ -76,7 +86,7 @@ impl Pause {
         }
     }
 
-    /// Makes the old master a replica, and cuts its pause to the short one. If it refuses to follow,
+    /// Makes the old master a replica, and cuts its pause to a short one. If it refuses to follow,
     /// its long pause stays, because it would lose all further writes.
     pub fn demote(&self, old: &mut Member, successor: &Place) -> Result {
         // A paused replica applies nothing, so no kill may come between these commands. The server
@@ -84,7 +94,7 @@ impl Pause {
         let mut steps = pipe();
         steps.add_command(replicaof(successor));
         steps.cmd("CLIENT").arg("UNPAUSE");
-        steps.add_command(client_pause(SHORT_PAUSE));
+        steps.add_command(client_pause(MAX_SHORT_PAUSE));
         let outcome = old.link.call_all(&steps);
         if outcome.is_err() && self.renew(old).is_ok() {
             pause_for(self.rest(), old)?;

@@ -23,6 +23,7 @@ pub struct Promotion {
 }
 
 /// How far the sentinels have come.
+#[derive(PartialEq)]
 enum Progress {
     /// None is at work: none has been asked yet, or the last one has stopped or given up.
     Idle,
@@ -48,7 +49,7 @@ impl Replicas {
 }
 
 pub fn promote(group: &mut Group, sentinels: &mut Sentinels, stop: &Stop) -> Result<Promotion> {
-    let mut pause = Pause::prepare(group).map_err(|it| it.and("nothing has changed"))?;
+    let mut pause = Pause::prepare(group, sentinels).map_err(|it| it.and("nothing has changed"))?;
     let outcome = pause
         .stop_pings(&mut group.master)
         .and_then(|()| await_successor(group, sentinels, &mut pause, stop));
@@ -82,26 +83,29 @@ fn await_successor(
     while pause.length() < MAX_PAUSE {
         let master = pause.renew(&mut group.master);
         sentinels.refresh();
-        replicas = match (progress(group, sentinels), replicas) {
+        let progress = progress(group, sentinels);
+        let may_be_replaced = progress == Progress::Promoting || pause.may_alarm();
+        if may_be_replaced && pause.rest().is_zero() {
+            // The sentinels act by themselves, so a failure of this step must not end the wait.
+            let _ = pause.prolong(&mut group.master, sentinels);
+        }
+        replicas = match (progress, replicas) {
             (Progress::KnownWidely, _) => return Ok(()),
-            (Progress::Promoting, _) => {
-                // The sentinels may have begun by themselves. They go on even if this step fails.
-                if pause.rest().is_zero() {
-                    let _ = pause.prolong(&mut group.master, sentinels);
-                }
-                Replicas::Unread
-            }
+            (Progress::Promoting, _) => Replicas::Unread,
             (Progress::Idle, Replicas::Unread) => Replicas::read(group),
             (Progress::Idle, Replicas::Read(states)) => {
                 // A sentinel that has stopped can leave a promoted replica behind.
                 if !states.iter().flatten().any(State::is_master) {
                     stop.check()?;
                 }
-                match check_level(group, &master?, &states) {
+                let mut level = check_level(group, &master?, &states);
+                if level.is_ok() {
+                    let master = pause.prolong(&mut group.master, sentinels)?;
+                    // Writes have passed if the short pause has ended since its renewal.
+                    level = check_level(group, &master, &states);
+                }
+                match level {
                     Ok(()) => {
-                        let master = pause.prolong(&mut group.master, sentinels)?;
-                        // Writes have passed if this program has just stalled for the short pause.
-                        check_level(group, &master, &states)?;
                         sentinels.ask_next()?;
                         Replicas::Unread
                     }
