@@ -20,8 +20,6 @@ const REFUSAL_TIME: Duration = Duration::from_millis(50);
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// How long the new master has to hear from the old one, and from its witnesses.
 const HAND_OVER_TIME: Duration = Duration::from_secs(5);
-/// A try that fails only after this long has met a silent server, and not a dead one.
-const MIN_SILENCE: Duration = Duration::from_secs(1);
 const RETRY_PERIOD: Duration = Duration::from_millis(20);
 
 /// Returns the length of the pause. A step that fails does not stop the later ones, because each of
@@ -33,7 +31,7 @@ pub fn finish(
     out: Output,
 ) -> Result<Duration> {
     let Promotion { successor, pause } = promotion;
-    let last_state = await_last_state(&mut group.master, &pause);
+    let last_state = pause.renew(&mut group.master);
     let demoted = demote(&mut group.master, &successor, &pause);
     let paused = pause.length();
     let (host, port) = &successor;
@@ -62,18 +60,6 @@ pub fn finish(
         it.and(&format!("the sentinels name {}, so run doctor", name_of(&successor)))
     })?;
     Ok(paused)
-}
-
-/// Waits for a stalled master while its pause lasts. If it resumed late in the pause, the sentinels
-/// would not demote it in time.
-fn await_last_state(old: &mut Member, pause: &Pause) -> Result<State> {
-    loop {
-        let start = now();
-        match pause.renew(old) {
-            Err(_) if now() - start >= MIN_SILENCE && !pause.rest().is_zero() => {}
-            outcome => return outcome,
-        }
-    }
 }
 
 fn demote(old: &mut Member, successor: &Place, pause: &Pause) -> Result {

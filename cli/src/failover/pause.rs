@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The program renews the short pause all the time. A server keeps the later end of two pauses.
 const MAX_SHORT_PAUSE: Duration = Duration::from_secs(5);
+/// A try that fails only after this long has met a silent server, and not a dead one.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
 
 /// Even a paused master sends pings. They would put the other servers ahead of the new master,
 /// and each would need a full synchronization.
@@ -26,8 +28,10 @@ pub struct Pause {
     /// The master's own period of pings.
     period_s: u64,
     start: Duration,
-    /// The length of the short pause. A sentinel puts up with a silence of three times that.
+    /// The length of the short pause. Each sentinel tolerates a silence of three times that.
     short: Duration,
+    /// The length of the pause that ends with the sentinels' demotion.
+    long: Duration,
     term: Term,
 }
 
@@ -53,7 +57,8 @@ impl Pause {
         }
         let thirds = sentinels.reports().map(Report::down_after).map(|it| it / 3);
         let short = thirds.fold(MAX_SHORT_PAUSE, Duration::min);
-        Ok(Self { period_s, start: now(), short, term: Term::Short })
+        let long = demotion::pause_length(sentinels);
+        Ok(Self { period_s, start: now(), short, long, term: Term::Short })
     }
 
     pub fn stop_pings(&self, master: &mut Member) -> Result {
@@ -62,28 +67,35 @@ impl Pause {
 
     /// Begins or renews the short pause, and returns the state of the paused master.
     pub fn renew(&self, master: &mut Member) -> Result<State> {
-        pause_for(self.short, master)
+        self.insist(self.short, master)
     }
 
     /// Makes the pause outlast a failover that begins now, and returns the state of the master.
-    pub fn prolong(&mut self, master: &mut Member, sentinels: &Sentinels) -> Result<State> {
-        let length = demotion::pause_length(sentinels);
-        // Without a reply, the command may still have run.
-        self.term = Term::Until(now() + length);
-        pause_for(length, master)
+    pub fn prolong(&mut self, master: &mut Member) -> Result<State> {
+        let state = self.insist(self.long, master)?;
+        self.term = Term::Until(now() + self.long);
+        Ok(state)
+    }
+
+    /// Waits for a stalled master. The sentinels may replace it meanwhile, and if it resumed late in
+    /// its pause, they would not demote it in time.
+    fn insist(&self, length: Duration, master: &mut Member) -> Result<State> {
+        loop {
+            let start = now();
+            match pause_for(length, master) {
+                Err(_) if now() - start >= MIN_SILENCE && self.length() < self.long => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    pub fn is_short(&self) -> bool {
+        matches!(self.term, Term::Short)
     }
 
     /// Returns whether further renewals could make the sentinels take the master for dead.
     pub fn may_alarm(&self) -> bool {
         self.length() > self.short
-    }
-
-    /// Returns the rest of the long pause, which is zero before [`Self::prolong`].
-    pub fn rest(&self) -> Duration {
-        match self.term {
-            Term::Short => Duration::ZERO,
-            Term::Until(end) => end.saturating_sub(now()),
-        }
     }
 
     /// Makes the old master a replica, and cuts its pause to a short one. If it refuses to follow,
@@ -96,8 +108,11 @@ impl Pause {
         steps.cmd("CLIENT").arg("UNPAUSE");
         steps.add_command(client_pause(MAX_SHORT_PAUSE));
         let outcome = old.link.call_all(&steps);
-        if outcome.is_err() && self.renew(old).is_ok() {
-            pause_for(self.rest(), old)?;
+        if outcome.is_err()
+            && let Term::Until(end) = self.term
+            && self.renew(old).is_ok()
+        {
+            pause_for(end.saturating_sub(now()), old)?;
         }
         outcome
     }

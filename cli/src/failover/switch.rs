@@ -85,9 +85,9 @@ fn await_successor(
         sentinels.refresh();
         let progress = progress(group, sentinels);
         let may_be_replaced = progress == Progress::Promoting || pause.may_alarm();
-        if may_be_replaced && pause.rest().is_zero() {
+        if may_be_replaced && pause.is_short() && master.is_ok() {
             // The sentinels act by themselves, so a failure of this step must not end the wait.
-            let _ = pause.prolong(&mut group.master, sentinels);
+            let _ = pause.prolong(&mut group.master);
         }
         replicas = match (progress, replicas) {
             (Progress::KnownWidely, _) => return Ok(()),
@@ -100,7 +100,7 @@ fn await_successor(
                 }
                 let mut level = check_level(group, &master?, &states);
                 if level.is_ok() {
-                    let master = pause.prolong(&mut group.master, sentinels)?;
+                    let master = pause.prolong(&mut group.master)?;
                     // Writes have passed if the short pause has ended since its renewal.
                     level = check_level(group, &master, &states);
                 }
@@ -156,10 +156,7 @@ fn go_back(group: &mut Group, sentinels: &Sentinels, pause: &Pause, cause: Failu
     let master = &mut group.master;
     // The replicas must not be led back to a master that may have lost its data.
     if let Err(failure) = pause.renew(master) {
-        // A silent master keeps its pause, because the sentinels may replace it before it resumes.
-        if master.link.is_open() {
-            let _ = pause.end(master).and_then(|()| pause.resume_pings(master));
-        }
+        let _ = pause.end(master).and_then(|()| pause.resume_pings(master));
         let advice = "the sentinels decide now, so run doctor";
         return match failure.message == cause.message {
             true => cause.and(advice),
