@@ -83,11 +83,13 @@ impl Server {
 
 /// Returns the host and the port of each replica in a master's INFO.
 pub fn listed_replicas(info: &InfoDict) -> impl Iterator<Item = (String, u16)> {
-    (0..).map_while(|number| {
+    let listed = (0..).map_while(|number| {
         let line: String = info.get(&format!("slave{number}"))?;
         let field = |name| line.split(',').find_map(|it| it.strip_prefix(name));
         Some((field("ip=")?.to_owned(), field("port=")?.parse().ok()?))
-    })
+    });
+    // A master lists a backup tool as a replica with the port 0.
+    listed.filter(|(_, port)| *port != 0)
 }
 
 pub fn explain(server: &str, error: &RedisError) -> Failure {

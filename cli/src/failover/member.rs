@@ -137,7 +137,7 @@ impl State {
 
     /// Returns the connected replicas. A backup tool has the port 0, and is left out.
     pub fn replicas(&self) -> Vec<Place> {
-        listed_replicas(&self.0).filter(|(_, port)| *port != 0).collect()
+        listed_replicas(&self.0).collect()
     }
 
     /// Returns whether this replica is connected to `master`, and has loaded its data.
