@@ -154,6 +154,8 @@ def crash_master(group: Group, is_machine: bool) -> None:
 def test_failover_keeps_a_forgotten_hold(site: Site) -> None:
     group = Group(site, UNCONFIRMED)
     crash_master(group, is_machine=False)
+    # A master that has not heard its replicas since its start cannot shorten its successor's pause.
+    eventually("the master is sure", lambda: field(group.old, "quarantine_cause") == "none")
     assert (field(group.old, "forgotten"), group.old.call("DBSIZE")) == (1, 0)
     assert site.shell("redis-lock failover").stderr == ""
     new = group.expect_new_master()
