@@ -3,8 +3,10 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -29,21 +31,29 @@ class Volume:
         self.folder.mkdir(parents=True)
         self.port = free_port()
         self.process: subprocess.Popen[bytes] | None = None
-        settings = re.sub("(?m)^loadmodule .*", f"loadmodule {MODULE}", (ROOT / "redis.conf").read_text())
         self.conf = home / "redis.conf"
-        self.conf.write_text(settings)
         self.install(OFFICIAL, OFFICIAL_SCRIPT)
         self.install(OURS, (ROOT / "packaging/entrypoint").read_text())
-        self.use_server(server)
+        self.server = server
+        self.use(server, MODULE)
 
     def install(self, name: str, script: str) -> None:
         (self.home / name).write_text(script.replace(CONF, str(self.conf)))
         (self.home / name).chmod(0o755)
 
-    def use_server(self, server: str) -> None:
+    def use(self, server: str, module: str) -> None:
+        # The module's settings in that file are its defaults, and the previous release lacks some.
+        settings = re.sub(r"(?m)^(loadmodule |redislock\.).*", "", (ROOT / "redis.conf").read_text())
+        self.conf.write_text(f"{settings}loadmodule {module}\n")
         program = shutil.which(server)
         assert program
         self.install("redis-server", f'#!/bin/sh\nexec "{os.path.abspath(program)}" "$@"\n')
+
+    @contextmanager
+    def using(self, server: str, module: str) -> Iterator[None]:
+        self.use(server, module)
+        yield
+        self.use(self.server, MODULE)
 
     def start(self, *words: str, image: str = OURS) -> bool:
         """Returns whether the server has started."""
@@ -79,7 +89,7 @@ class Volume:
         """Also kills the server's children, as the end of a container does."""
         if self.process and self.process.returncode is None:
             with suppress(ProcessLookupError):
-                os.killpg(self.process.pid, 9)
+                os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()
 
     def write(self, value: str, *words: str, image: str = OURS) -> None:

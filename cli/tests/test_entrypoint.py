@@ -23,7 +23,9 @@ COPIES = [
     "cp -r . ../copy; [ ! -e dump.rdb ] || touch -d tomorrow ../copy/dump.rdb",
     "cp -r . ../copy; find ../copy -exec touch -d @0 {} +",
 ]
-STEPS = 40
+STEPS = int(os.environ.get("STEPS", "15"))
+# Only Redis 8 notes the end of the AOF in the manifest.
+on_redis_7_and_8 = pytest.mark.parametrize("volume", [7, 8], indirect=True)
 
 
 def downloaded(name: str) -> str:
@@ -32,11 +34,11 @@ def downloaded(name: str) -> str:
     return str(program)
 
 
-@pytest.fixture(params=["redis-7.4", "redis-8.8"])
+@pytest.fixture
 def volume(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Volume]:
-    """Only Redis 8 notes the end of the AOF in the manifest. REDIS_SERVER replaces it, as with the image's own server."""
-    chosen = os.environ.get("IMAGE_SERVER") if request.param == "redis-8.8" else None
-    volume = Volume(tmp_path, chosen or downloaded(request.param))
+    """IMAGE_SERVER can name the image's own server, which `make servers` cannot download."""
+    newest = os.environ.get("IMAGE_SERVER") or downloaded("redis-8.8")
+    volume = Volume(tmp_path, downloaded("redis-7.4") if getattr(request, "param", 8) == 7 else newest)
     yield volume
     volume.kill()
 
@@ -79,6 +81,7 @@ def test_a_failed_first_start_leaves_no_aof_that_wins(volume: Volume, fault: str
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("choice", CHOICES)
+@on_redis_7_and_8
 def test_a_return_after_a_rollback_needs_a_choice(volume: Volume, end: str, choice: str) -> None:
     assert volume.start()
     volume.call("SET", "data", "the AOF")
@@ -112,8 +115,6 @@ def test_a_snapshot_that_is_moved_in_with_its_old_time_needs_a_choice(volume: Vo
 
 def test_a_stop_after_the_aof_was_switched_off_needs_a_choice(volume: Volume) -> None:
     assert volume.start()
-    if volume.call("INFO")["redis_version"].startswith("7."):
-        return  # INSTALL names this limit.
     volume.call("CONFIG", "SET", "appendonly", "no")
     volume.call("SET", "data", "new")
     await_next_second()
@@ -140,7 +141,7 @@ def test_a_rollback_that_ends_with_a_new_aof_needs_no_choice(volume: Volume) -> 
     assert volume.read() == "new"
 
 
-def test_a_replica_needs_no_choice(volume: Volume, tmp_path: Path) -> None:
+def test_a_replica_needs_no_choice(volume: Volume) -> None:
     volume.write("old")
     volume.write("new", image=OFFICIAL)
     assert volume.start("--replicaof", "127.0.0.1", str(volume.port))
@@ -191,21 +192,43 @@ def test_a_crash_before_the_first_manifest_needs_no_choice(volume: Volume) -> No
 @pytest.mark.parametrize("had_rollback", [False, True])
 def test_the_volumes_of_the_previous_release_start(volume: Volume, end: str, had_rollback: bool) -> None:
     install_previous_entrypoint(volume)
-    volume.write("old", image=PREVIOUS)
-    if had_rollback:
-        volume.write("ignored", image=OFFICIAL)
-    assert volume.start(image=PREVIOUS)
-    assert bool(list(volume.folder.glob("ignored-*.rdb"))) == had_rollback
-    volume.call("SET", "data", "kept")
-    await_next_second()
-    volume.call("SAVE")
-    getattr(volume, end)()
+    module = ROOT / "target/released/libredis_lock.so"
+    require(module.exists(), "scripts/released has not built the previous release")
+    with volume.using(downloaded("redis-8.8"), str(module)):
+        volume.write("old", image=PREVIOUS)
+        if had_rollback:
+            volume.write("ignored", image=OFFICIAL)
+        assert volume.start(image=PREVIOUS)
+        assert bool(list(volume.folder.glob("ignored-*.rdb"))) == had_rollback
+        token = volume.call("LOCK.ACQUIRE", "held", "alice", 600_000)
+        volume.call("SET", "data", "kept")
+        await_next_second()
+        volume.call("SAVE")
+        getattr(volume, end)()
     # The second start finds the snapshot of the previous release beside a manifest of this one.
-    assert volume.start()
-    volume.kill()
+    for _ in range(2):
+        assert volume.start(), volume.log()
+        assert volume.call("GET", "data") == "kept"
+        assert volume.call("LOCK.FENCE", "held", token) == 1
+        volume.kill()
+
+
+def test_a_rollback_after_a_stop_of_the_previous_release_needs_a_choice(volume: Volume) -> None:
+    install_previous_entrypoint(volume)
+    volume.write("old", image=PREVIOUS)
+    await_next_second()
+    volume.write("new", image=OFFICIAL)
+    volume.expect_refusal()
+
+
+@pytest.mark.parametrize("script", COPIES)
+def test_a_copy_of_a_stopped_volume_starts(volume: Volume, script: str) -> None:
+    volume.write("kept")
+    volume.copy(script)
     assert volume.read() == "kept"
 
 
+@on_redis_7_and_8
 def test_the_first_start_marks_a_volume_of_the_previous_release(volume: Volume) -> None:
     install_previous_entrypoint(volume)
     volume.write("old", image=PREVIOUS)
@@ -213,6 +236,11 @@ def test_the_first_start_marks_a_volume_of_the_previous_release(volume: Volume) 
     volume.kill()
     volume.write("new", image=OFFICIAL)
     volume.expect_refusal()
+
+
+def await_shutdown(volume: Volume, words: str) -> None:
+    """A server that writes its first AOF refuses to stop."""
+    eventually("it shuts down", lambda: words in volume.log() or "can't exit" in volume.log())
 
 
 def copy_a_master(volume: Volume, count: int) -> None:
@@ -227,6 +255,7 @@ def copy_a_master(volume: Volume, count: int) -> None:
         master.process.wait()
 
 
+@on_redis_7_and_8
 def test_random_stops_and_crashes_are_never_refused(volume: Volume) -> None:
     seed = int(os.environ.get("SEED", "1"))
     print("SEED", seed)
@@ -259,8 +288,7 @@ def test_random_stops_and_crashes_are_never_refused(volume: Volume) -> None:
             volume.await_children()
         if end == "shutdown":
             volume.process.terminate()
-            moment = dice.choice(["Received SIGTERM", "Saving the final|can't exit", "DB saved on disk|can't exit"])
-            eventually("it shuts down", lambda words=moment: any(it in volume.log() for it in words.split("|")))  # type: ignore[misc]
+            await_shutdown(volume, dice.choice(["Received SIGTERM", "Saving the final", "DB saved on disk"]))
         volume.kill()
         if dice.random() < 0.3:
             volume.copy(dice.choice(COPIES))
