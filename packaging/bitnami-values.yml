@@ -33,13 +33,13 @@ replica:
   podAntiAffinityPreset: soft
   initContainers:
     - name: redis-lock
-      image: registry.example/redis-lock:0.10.0 # the Debian variant, in your registry
+      image: &image registry.example/redis-lock:0.10.0 # the Debian variant, in your registry
       command: [install, -m, "755", -t, /redis-lock]
       args:
         - /usr/local/lib/redis-lock/libredis_lock.so
         - /usr/local/bin/redis-lock
         - /usr/local/share/redis-lock/monitoring/redislock.lua
-      securityContext:
+      securityContext: &restricted
         runAsUser: 1001
         runAsNonRoot: true
         allowPrivilegeEscalation: false
@@ -47,6 +47,21 @@ replica:
         capabilities: {drop: [ALL]}
         seccompProfile: {type: RuntimeDefault}
       volumeMounts: [{name: redis-lock, mountPath: /redis-lock}]
+    # A master with an empty volume would erase its replicas. This container fails until the sentinels have replaced it.
+    - name: check-volume
+      image: *image
+      command: [bash, -c]
+      args:
+        - redis-lock-check-volume /data $HOSTNAME redis://${HOSTNAME%-*}-{0..2}.$(hostname -d)
+      env:
+        - name: REDISCLI_AUTH
+          valueFrom:
+            secretKeyRef:
+              name: '{{ include "redis.secretName" . }}'
+              key: '{{ include "redis.secretPasswordKey" . }}'
+              optional: true
+      securityContext: *restricted
+      volumeMounts: [{name: redis-data, mountPath: /data, readOnly: true}]
   extraVolumes: [{name: redis-lock, emptyDir: {}}]
   extraVolumeMounts: [{name: redis-lock, mountPath: /redis-lock, readOnly: true}]
 

@@ -56,13 +56,13 @@ readinessProbe:
 
 extraInitContainers:
   - name: redis-lock
-    image: registry.example/redis-lock:0.10.0 # the Debian variant, in your registry
+    image: &image registry.example/redis-lock:0.10.0 # the Debian variant, in your registry
     command: [install, -m, "755", -t, /redis-lock]
     args:
       - /usr/local/lib/redis-lock/libredis_lock.so
       - /usr/local/bin/redis-lock
       - /usr/local/share/redis-lock/monitoring/redislock.lua
-    securityContext:
+    securityContext: &restricted
       runAsUser: 1000
       runAsNonRoot: true
       allowPrivilegeEscalation: false
@@ -70,6 +70,16 @@ extraInitContainers:
       capabilities: {drop: [ALL]}
       seccompProfile: {type: RuntimeDefault}
     volumeMounts: [{name: redis-lock, mountPath: /redis-lock}]
+  # With an empty volume, pod 0 would erase its replicas. This container fails until the volume has a copy of their data.
+  - name: check-volume
+    image: *image
+    command: [bash, -c]
+    args:
+      - redis-lock-check-volume /data $HOSTNAME redis://${HOSTNAME%-*}-{0..2}.$(hostname -d)
+    env:
+      - {name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: valkey-users, key: default}}}
+    securityContext: *restricted
+    volumeMounts: [{name: valkey-data, mountPath: /data, readOnly: true}]
 extraVolumes:
   - {name: redis-lock, emptyDir: {}}
   - {name: valkey-users, secret: {secretName: valkey-users}}

@@ -148,7 +148,7 @@ class Valkey(Kubectl):
 
 
 @pytest.mark.parametrize("chart", [Bitnami, Valkey])
-def test_a_masters_pod_that_returns_with_an_empty_volume_erases_its_replicas(
+def test_without_the_check_a_masters_pod_with_an_empty_volume_erases_its_replicas(
     site: Site, chart: type[Bitnami | Valkey]
 ) -> None:
     shell = chart(site)
