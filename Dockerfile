@@ -1,8 +1,8 @@
 # The official image of Redis with the module and the program, on Debian or on Alpine Linux, for x86-64 or ARM64:
 #
 #   docker build -t redis-lock .
-#   docker build -t redis-lock --build-arg REDIS=8.8-alpine .
-ARG REDIS=8.8-trixie
+#   docker build -t redis-lock --build-arg REDIS=8.12-alpine .
+ARG REDIS=8.12-trixie
 # A module from Debian 12 also loads on the older images, and in Bitnami's.
 ARG RUST=1.100-slim-bookworm
 
@@ -37,17 +37,18 @@ COPY --from=files /files/share/redis-lock/monitoring /usr/local/share/redis-lock
 COPY --from=files /files/share/redis-lock/LICENSE-* /files/share/redis-lock/NOTICES /usr/local/share/redis-lock/
 COPY --from=files /files/share/redis-lock/redis.conf /usr/local/etc/redis/
 COPY packaging/entrypoint /usr/local/bin/redis-lock-entrypoint
+COPY packaging/check-volume /usr/local/bin/redis-lock-check-volume
 # The official entrypoint passes --loadmodule for each file in /usr/local/lib/redis/modules. After CONFIG REWRITE, the next
 # start would load these modules twice, and fail. So they move to another folder, and redis.conf loads them.
-# In a container, the server listens on all addresses. Docker decides which ports are reachable.
+# In a container, the server listens on all addresses. Without a password, `protected-mode` refuses other hosts.
 RUN conf=/usr/local/etc/redis/redis.conf \
  && sed -i -e 's|^loadmodule .*|loadmodule /usr/local/lib/redis-lock/libredis_lock.so|' \
-           -e '/^bind /d' -e '/^protected-mode /d' "$conf" \
+           -e '/^bind /d' "$conf" \
  && for module in /usr/local/lib/redis/modules/*.so; do \
       [ -e "$module" ] || continue; \
       mv "$module" /usr/local/lib/redis/ && echo "loadmodule /usr/local/lib/redis/${module##*/}" >>"$conf"; \
     done \
- && chmod 755 /usr/local/bin/redis-lock-entrypoint \
+ && chmod 755 /usr/local/bin/redis-lock-* \
  && chown -R redis:redis /usr/local/etc/redis
 # Redis 8.0's image declares this volume, and newer ones do not. Without it, Compose would drop the data in an upgrade.
 VOLUME /data

@@ -94,7 +94,7 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           publish() { docker buildx build --platform linux/amd64,linux/arm64 --push "$@" - <redis-lock-container.tar.gz; }
           publish -t "$image:$version" -t "$image:latest"
-          publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.8-alpine
+          publish -t "$image:$version-alpine" -t "$image:alpine" --build-arg REDIS=8.12-alpine
       - name: Publish the files
         if: steps.release.outputs.is_draft == 'true'
         run: |
