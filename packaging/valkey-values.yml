@@ -30,7 +30,7 @@ auth:
   enabled: true
   usersExistingSecret: valkey-users
   aclUsers:
-    # Do not limit this user. Valkey before 9.1.2 loads the AOF with its rights, and would lose locks and commits.
+    # Do not limit this user. Valkey before 9.1.2 loads the AOF with its rights, so the module would refuse commits.
     default: {permissions: "~* &* +@all"}
 
 # Clients reach a restarted master only after both probes have passed. The chart's own period is ten seconds.

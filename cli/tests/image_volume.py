@@ -72,7 +72,7 @@ class Volume:
 
     def call(self, *words: object) -> Any:
         with redis.Redis("127.0.0.1", self.port, decode_responses=True, retry=Retry(NoBackoff(), 0)) as client:
-            return client.execute_command(*words)  # type: ignore[no-untyped-call]
+            return client.execute_command(*words)
 
     def await_children(self) -> None:
         """Waits until the server has written its snapshot and its AOF."""

@@ -64,6 +64,13 @@ def test_the_aof_begins_with_the_snapshot_of_the_official_image(volume: Volume) 
     assert volume.read() == "older"
 
 
+def test_the_module_refuses_a_start_that_the_entrypoint_misreads(volume: Volume) -> None:
+    volume.write("old", image=OFFICIAL)
+    (volume.home / "own.conf").write_text(f"Include {volume.conf}\n")
+    assert not volume.start(str(volume.home / "own.conf"))
+    assert volume.read() == "old"
+
+
 @pytest.mark.parametrize("fault", ["option", "snapshot", "copy"])
 def test_a_failed_first_start_leaves_no_aof_that_wins(volume: Volume, fault: str) -> None:
     volume.write("old", image=OFFICIAL)
