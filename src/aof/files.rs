@@ -29,9 +29,14 @@ impl Files {
         self.folder.join(&self.stem).with_added_extension("manifest")
     }
 
+    /// Also returns the files of other servers, and a restored base with a name of its own.
+    pub fn all_in_folder(&self) -> impl Iterator<Item = PathBuf> {
+        entries(&self.folder)
+    }
+
     /// Returns the base files and the increments in the folder, whether or not a manifest lists them.
     pub fn parts(&self) -> impl Iterator<Item = PathBuf> {
-        entries(&self.folder).filter(|path| {
+        self.all_in_folder().filter(|path| {
             let name = path.file_name().unwrap_or_default().as_bytes();
             let rest = name.strip_prefix(self.stem.as_os_str().as_bytes());
             rest.is_some_and(is_end_of_part)

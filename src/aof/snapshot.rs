@@ -12,6 +12,8 @@ const END: u8 = 255;
 
 /// Returns whether the file is a snapshot that has only fields such as its time, and the modules'
 /// data outside keys. Each server writes these, even if it has never stored anything.
+///
+/// Valkey 9.2 can compress the whole file. That counts as data.
 pub fn is_empty(path: &Path) -> Result<bool> {
     let mut file = Reader(BufReader::new(File::open(path)?));
     let header = file.bytes::<HEADER>()?;

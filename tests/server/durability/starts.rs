@@ -1,8 +1,9 @@
 //! A start with the AOF never ignores the data of the previous run.
 
-use crate::support::{Server, cluster, replica_of};
+use crate::support::{Server, cluster, pass, replica_of};
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 const AOF: &[&str] = &["appendonly yes", "save 3600 1"];
 
@@ -47,7 +48,38 @@ fn the_refusal_of_a_first_start_names_a_command_that_starts_empty() {
     follow(&server.start_and_fail(), "To start empty");
     server.start_again();
     assert!(!server.client().exists("customer"));
-    assert!(server.directory().join("dump.rdb.old").exists());
+    let files = fs::read_dir(server.directory()).expect("a directory").flatten();
+    let names = Vec::from_iter(files.map(|file| file.file_name()));
+    assert!(names.iter().any(|name| name.to_string_lossy().starts_with("dump.rdb.old")));
+}
+
+#[test]
+fn a_backup_that_is_copied_to_a_new_server_is_not_overwritten() {
+    let source = with_snapshot(&[], &["SET customer anna"]);
+    let mut server = Server::with(AOF);
+    server.stop();
+    // File times are coarse.
+    pass(Duration::from_millis(50));
+    let [from, to] = [&source, &server].map(|it| it.directory().join("dump.rdb"));
+    fs::rename(from, to).expect("a snapshot");
+    follow(&server.start_and_fail(), "To keep the data");
+    for _ in 0..2 {
+        server.start_again();
+        assert_eq!(server.client().text("GET customer"), "anna");
+        server.stop();
+    }
+}
+
+#[test]
+fn an_outdated_snapshot_beside_an_emptied_aof_stops_no_start() {
+    let mut server = Server::with(AOF);
+    let mut client = server.client();
+    for command in ["SET customer anna", "SAVE", "DEL customer"] {
+        client.say(command);
+    }
+    super::aof_file::rewrite(&mut client);
+    server.crash();
+    assert!(!server.client().exists("customer"));
 }
 
 #[test]
@@ -139,7 +171,10 @@ fn an_aof_without_its_manifest_is_neither_ignored_nor_run_twice() {
         server.stop();
         let manifest = server.directory().join("appendonlydir/appendonly.aof.manifest");
         fs::remove_file(manifest).expect("a manifest");
+        let neighbour = server.directory().join("appendonlydir/appendonly.aof.b.1.incr.aof");
+        fs::write(&neighbour, "*1").expect("our own file");
         follow(&server.start_and_fail(), "to give up that data");
+        assert!(neighbour.exists());
         follow(&server.start_and_fail(), "To keep the data");
         for _ in 0..2 {
             server.start_again();
