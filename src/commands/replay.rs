@@ -2,9 +2,10 @@
 //!
 //! Older servers load the AOF's transactions with the rights of the user `default`, and skip each
 //! command that this user may not run. Even a single write becomes a transaction if its key has
-//! just expired.
+//! just expired. On each version of Redis, SORT itself asks whether that user may read all keys.
 
 use super::{guarded, plain};
+use crate::cluster::unused_key_in;
 use crate::error::{Error, Guarded};
 use crate::server::acl::User;
 use crate::server::api::{Access, Flags, OwnedName};
@@ -16,14 +17,19 @@ const BESIDE_EACH_WRITE: &[&str] = &["SELECT 0", "DEL K", "UNLINK K"];
 /// Fails unless the next start would run all writes among these commands.
 #[inline]
 pub fn check(ctx: Context<'_>, by: Guarded, commands: &[&[Name<'_>]]) -> Result<(), Error> {
-    if !ctx.version().loads_aof_as_default() || !Flags::of_server().has_aof() {
+    let version = ctx.version();
+    let is_at_risk = |command: &&&[Name<'_>]| {
+        version.loads_aof_as_default() || !version.is_valkey() && sorts_by_pattern(command)
+    };
+    let mut at_risk = commands.iter().filter(is_at_risk).peekable();
+    if at_risk.peek().is_none() || !Flags::of_server().has_aof() {
         return Ok(());
     }
     let user = User::named(OwnedName::new(b"default").name());
     if user.has_all_rights() {
         return Ok(());
     }
-    match commands.iter().find_map(|command| dropped(ctx, &user, command)) {
+    match at_risk.find_map(|command| dropped(ctx, &user, command)) {
         Some(command) => Err(Error::LimitedDefault { by, command }),
         None => Ok(()),
     }
@@ -37,6 +43,12 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
     }
     // An invalid command only gets its error.
     let key = *guarded::keys_of(ctx, command).ok()?.first()?;
+    if sorts_by_pattern(command) && !may_read_all_keys(user) {
+        return Some("SORT with BY or GET".into());
+    }
+    if !ctx.version().loads_aof_as_default() {
+        return None;
+    }
     let name = command[0].bytes().to_ascii_uppercase();
     if !user.may_run(ctx.db(), command) {
         return Some(String::from_utf8_lossy(&name).into_owned());
@@ -50,6 +62,16 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
         let is_dropped = !user.may_run(ctx.db(), &words) && ctx.has_command(name.as_bytes());
         is_dropped.then(|| name.to_owned())
     })
+}
+
+fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
+    let is = |word: &Name<'_>, name: &[u8]| word.bytes().eq_ignore_ascii_case(name);
+    is(&command[0], b"SORT") && command.iter().skip(2).any(|it| is(it, b"BY") || is(it, b"GET"))
+}
+
+/// No narrower pattern than `*` matches a key that no client uses.
+fn may_read_all_keys(user: &User) -> bool {
+    user.may_read(OwnedName::new(&unused_key_in(0)).name())
 }
 
 /// Returns what a server with this fault can store in place of a command. Newer servers have no

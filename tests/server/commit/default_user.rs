@@ -25,8 +25,9 @@ fn line_for_default(rules: &str) -> String {
 /// The server itself shows whether it has the fault, so this also tests the list of versions.
 #[test]
 fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
-    let commands = ["INCR data:sold", "SORT data:list STORE data:sorted"];
-    for rules in [
+    let plain = ["INCR data:sold", "SORT data:list STORE data:sorted"];
+    let by_pattern = [plain[0], "SORT data:list BY data:weight:* STORE data:sorted"];
+    let all_rules = [
         "",
         "~* +@all",
         "~data:* +@all",
@@ -36,7 +37,9 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
         "~* +@all -@write",
         "~* +@all -@hash -get",
         "(~data:* +@all)",
-    ] {
+    ];
+    let with_pattern = ["~data:* +@all", "~* +@all -get"].map(|rules| (rules, by_pattern));
+    for (rules, commands) in all_rules.map(|rules| (rules, plain)).into_iter().chain(with_pattern) {
         let mut server = Server::with(&[SETTINGS[0], SETTINGS[1], &line_for_default(rules)]);
         let mut client = admin(&server);
         client.say("RPUSH data:list 1");
