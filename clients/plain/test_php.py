@@ -364,6 +364,14 @@ def test_symfony_keeps_no_lock_for_an_expired_key(site: Site, suite: str) -> Non
     assert not site.server.call("EXISTS", "k")
 
 
+def test_a_holder_of_symfony_that_never_releases_counts_as_expired(site: Site, suite: str) -> None:
+    code = r"""
+        $factory = new Symfony\Component\Lock\LockFactory(new RedisLock\SymfonyStore($locks));
+        say($factory->createLock('k', 2, false)->acquire());"""
+    assert with_locks(site, suite, code) == "[true]"
+    eventually("the lease expires", lambda: site.server.client.info("redislock")["redislock_expired_leases"] == 1)
+
+
 def test_a_reader_of_symfony_waits_to_become_a_writer(site: Site, suite: str) -> None:
     site.server.call("LOCK.ACQUIRE", "k", "bob", SHORT_S * 1000, "SHARED")
     code = r"""

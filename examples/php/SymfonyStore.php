@@ -64,6 +64,10 @@ final class SymfonyStore implements BlockingStoreInterface, BlockingSharedLockSt
         $key->reduceLifetime($ttl);
         try {
             $this->hold($key)->extend(self::milliseconds($ttl), 'EXACT');
+            // After EXACT alone, the server's figures would count a crash of this holder as a release.
+            if (!$key->isExpired()) {
+                $this->hold($key)->extend(self::milliseconds($ttl));
+            }
         } catch (LockLost $loss) {
             throw new LockConflictedException($loss->getMessage(), 0, $loss);
         }
