@@ -35,7 +35,8 @@ const DEFAULT_COUNT: u32 = 100;
 /// A user may see the names of locks only if the ACL rules allow this call.
 pub const LIST_FROM_START: &[&[u8]] = &[b"LOCK.LIST", b"0"];
 
-/// The keys whose names the current user may see.
+/// The keys whose names the current user may see. The server checks a key only together with its
+/// database if there is a command, so a selector's keys count in all of the user's databases.
 pub struct VisibleKeys<'call> {
     ctx: Context<'call>,
     /// Whether the user may list the locks of a database.
