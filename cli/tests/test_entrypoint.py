@@ -130,6 +130,15 @@ def test_a_stop_after_the_aof_was_switched_off_needs_a_choice(volume: Volume) ->
     assert volume.read() == "new"
 
 
+def test_a_snapshot_that_was_made_readable_for_a_backup_needs_no_choice(volume: Volume) -> None:
+    assert volume.start()
+    volume.call("SET", "data", "kept")
+    volume.call("SAVE")
+    volume.shell("chmod 644 dump.rdb")
+    volume.kill()
+    assert volume.read() == "kept"
+
+
 def test_a_rollback_that_has_left_no_data_needs_no_choice(volume: Volume) -> None:
     assert volume.start()
     volume.call("SET", "data", "kept")
