@@ -29,6 +29,7 @@ class Pods:
         self.site = site
         self.release = Release(site, chart, server_lines(chart))
         self.existing = dict(enumerate(self.release.pods))
+        self.has_dns = True
         self.bin = site.folder / "bin"
         self.bin.mkdir()
         (self.bin / "redis-lock-check-volume").symlink_to(ROOT / "packaging/check-volume")
@@ -40,7 +41,8 @@ class Pods:
 
     def install_names(self) -> None:
         names = {f"node-{number}.headless": pod.port for number, pod in self.existing.items()}
-        self.install("getent", f'[[ " {" ".join(names)} " == *" $2 "* ]]')
+        known = " ".join([*names, "kubernetes.default"]) if self.has_dns else ""
+        self.install("getent", f'[[ " {known} " == *" $2 "* ]]')
         to_ports = "".join(f'set -- "${{@/{name}/127.0.0.1:{port}}}"\n' for name, port in names.items())
         master = self.release.pods.index(self.release.master)
         to_name = f"s/^master_host:127.0.0.1/master_host:node-{master}.headless.default.svc/"
@@ -123,6 +125,7 @@ def test_an_empty_master_needs_the_password(site: Site) -> None:
     [variable] = init_container("valkey")["env"]
     assert "NOAUTH" in pods.check(0, **{variable["name"]: "wrong"})
     assert "has data and follows" in pods.check(0, **{variable["name"]: PASSWORD})
+    assert "has data and follows" in pods.check(0, **{variable["name"]: f"{PASSWORD}\n"})
     assert "has data and follows" in pods.check(0, REDIS_CLI_OPTIONS=f"--no-auth-warning -a {PASSWORD}")
 
 
@@ -148,3 +151,5 @@ def test_the_first_pod_of_a_new_release_starts(site: Site) -> None:
     pods = Pods(site, "valkey")
     pods.existing = {0: pods.lose_disk(0)}
     assert not pods.check(0)
+    pods.has_dns = False
+    assert "DNS does not answer" in pods.check(0)
