@@ -5,7 +5,8 @@ use crate::server::{Server, explain, needs_login};
 use redis_lock_client::redis::{Cmd, ConnectionInfo, cmd};
 use std::collections::HashMap;
 
-const PSYNC: &str = "PSYNC ? -1";
+/// A replica needs these commands to get the data, and to confirm it.
+const COMMANDS: [&str; 2] = ["PSYNC ? -1", "REPLCONF ACK 0"];
 
 /// The login that a server uses as a replica.
 pub struct Login {
@@ -33,10 +34,10 @@ impl Login {
             if self.has_certificate && logs_in_by_certificate(&mut master)? {
                 return Ok(true);
             }
-            return Ok(!needs_login(host)? && !forbids(|it| master.call(it), b"default", PSYNC));
+            return Ok(!needs_login(host)? && may_replicate(&mut master, b"default"));
         }
         // This comes first, because AUTH ends the rights of the program's own user.
-        if forbids(|it| master.call(it), user.unwrap_or(b"default"), PSYNC) {
+        if !may_replicate(&mut master, user.unwrap_or(b"default")) {
             return Ok(false);
         }
         match cmd("AUTH").arg(user).arg(&self.password).exec(&mut master.connection) {
@@ -44,6 +45,10 @@ impl Login {
             outcome => Ok(outcome.is_ok()),
         }
     }
+}
+
+fn may_replicate(master: &mut Server, user: &[u8]) -> bool {
+    !COMMANDS.iter().any(|line| forbids(|it| master.call(it), user, line))
 }
 
 /// Returns `false` after an error: the program may lack this permission, or the command may have

@@ -7,7 +7,7 @@ from doctor_report import GOOD, faults, report, use_three
 from servers import Server
 from site_under_test import Site
 
-USERS = ["user copier on >copier-secret +psync +replconf +ping", "user reader on >reader-secret ~* +@read"]
+USERS = ["user copier on >copier-secret +psync +replconf +ping", "user reader on >reader-secret ~* +@read +psync"]
 
 
 @pytest.fixture

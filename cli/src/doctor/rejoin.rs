@@ -20,7 +20,8 @@ pub fn check(facts: &Facts, group: &Group<'_>) -> Finding {
     };
     let name = refuser.name();
     let cure = format!(
-        "set masterauth and masteruser to a login that {name} accepts, and that may run PSYNC there"
+        "set masterauth and masteruser to a login that {name} accepts, and that may run PSYNC and \
+         REPLCONF there"
     );
     let is_own_master = refuser.is(group.master);
     let has_password = facts.text("masterauth").is_some_and(|it| !it.is_empty());

@@ -85,7 +85,7 @@ pub fn check_replication_logins(group: &mut Group, sentinels: &Sentinels) -> Res
             if owner != candidate.name() && !login.works_on(candidate.link.host())? {
                 return Err(candidate.failure(&format!(
                     "would refuse {owner} as its replica: correct that server's masteruser and \
-                     masterauth, and allow PSYNC"
+                     masterauth, and allow PSYNC and REPLCONF"
                 )));
             }
         }
