@@ -4,11 +4,10 @@
 use super::files::Files;
 use super::snapshot;
 use crate::server::Context;
-use crate::server::api::Flags;
+use crate::server::api::{Flags, random};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Fails if the server would ignore files with data. The error names both ways to go on.
 pub fn check(ctx: Context<'_>, files: &Files) -> Result<(), String> {
@@ -83,9 +82,9 @@ fn refuse_snapshot(files: &Files) -> String {
     )
 }
 
-/// Has the time, so that no cure overwrites what an earlier one has kept.
+/// Returns a new name each time, so that no cure overwrites what an earlier one has kept.
 fn name_for_old_data() -> String {
-    format!("old-{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
+    format!("old-{:08x}", u32::from_le_bytes(random()))
 }
 
 fn shown(file: &Path) -> String {

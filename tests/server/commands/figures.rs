@@ -1,8 +1,8 @@
 //! The age of a hold and the count of expired leases describe no healthy holder as a sick one.
 
-use crate::support::{Client, Server, pass, until};
+use crate::support::{Client, Server, now, pass, until};
 use redis::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Returns each number that follows the name of a field, at any depth of a reply.
 fn numbers(reply: &Value, field: &str) -> Vec<i64> {
@@ -25,7 +25,7 @@ fn a_new_hold_is_young_after_a_stall() {
     let server = Server::start();
     let mut client = server.client();
     client.say("DEBUG SLEEP 2.5");
-    let began = Instant::now();
+    let began = now();
     client.acquired("k", "alice", 60_000);
     for age in ages(&mut client) {
         assert!(age <= began.elapsed().as_millis() as i64, "{age}");
