@@ -4,13 +4,13 @@
 
 use super::facts::Facts;
 use super::finding::{Finding, IRRELEVANT, fail, skip, warn};
-use super::group::Group;
 use crate::failure::Result;
 use crate::replica_login::Login;
 
-/// No finding names the user, which can be a password in the wrong place.
-pub fn check(facts: &Facts, group: &Group<'_>) -> Finding {
-    let refuser = match find_refuser(facts, group) {
+/// `members` begins with the master. No finding names the user, which can be a password in the wrong
+/// place.
+pub fn check(facts: &Facts, members: &[Facts]) -> Finding {
+    let refuser = match find_refuser(facts, members) {
         Ok(Some(refuser)) => refuser,
         Ok(None) => return IRRELEVANT,
         Err(failure) => {
@@ -23,7 +23,7 @@ pub fn check(facts: &Facts, group: &Group<'_>) -> Finding {
         "set masterauth and masteruser to a login that {name} accepts, and that may run PSYNC and \
          REPLCONF there"
     );
-    let is_own_master = refuser.is(group.master);
+    let is_own_master = refuser.is(&members[0]);
     let has_password = facts.text("masterauth").is_some_and(|it| !it.is_empty());
     let cause = match has_password {
         true => format!("{name} refuses this server's masteruser and masterauth"),
@@ -37,11 +37,10 @@ pub fn check(facts: &Facts, group: &Group<'_>) -> Finding {
     verdict(format!("{cause}, so it cannot rejoin after a failover"), cure)
 }
 
-/// Begins with the master, which is the first member.
-fn find_refuser<'facts>(facts: &Facts, group: &Group<'facts>) -> Result<Option<&'facts Facts>> {
+fn find_refuser<'facts>(facts: &Facts, members: &'facts [Facts]) -> Result<Option<&'facts Facts>> {
     let login = Login::of(&facts.host)?;
-    for other in group.members {
-        let may_lead = other.is(group.master) || other.can_be_promoted();
+    for other in members {
+        let may_lead = other.is(&members[0]) || other.can_be_promoted();
         if may_lead && !other.is(facts) && !login.works_on(&other.host)? {
             return Ok(Some(other));
         }
