@@ -2,6 +2,7 @@
 
 import os
 import random
+import struct
 import subprocess
 import time
 from collections.abc import Iterator
@@ -130,13 +131,28 @@ def test_a_stop_after_the_aof_was_switched_off_needs_a_choice(volume: Volume) ->
     assert volume.read() == "new"
 
 
-def test_a_snapshot_that_was_made_readable_for_a_backup_needs_no_choice(volume: Volume) -> None:
+def test_a_default_acl_of_the_volume_needs_no_choice(volume: Volume) -> None:
+    # The kernel's format of `u::rwx,g::rx,o::rx`: a version, and a tag, the rights and an ID for each entry.
+    entries = [struct.pack("<HHi", tag, rights, -1) for tag, rights in ((0x01, 7), (0x04, 5), (0x20, 5))]
+    try:
+        os.setxattr(volume.folder, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(entries))
+    except OSError:
+        require(False, "this file system has no ACLs")
+    for count in "123":
+        assert volume.start()
+        volume.call("SET", "data", count)
+        volume.call("SAVE")
+        volume.kill()
+    assert volume.read() == "3"
+
+
+def test_a_readable_snapshot_of_another_server_needs_a_choice(volume: Volume) -> None:
     assert volume.start()
-    volume.call("SET", "data", "kept")
-    volume.call("SAVE")
-    volume.shell("chmod 644 dump.rdb")
+    volume.call("SET", "data", "old")
     volume.kill()
-    assert volume.read() == "kept"
+    volume.write("new", image=OFFICIAL)
+    volume.shell("chmod 644 dump.rdb")
+    volume.expect_refusal()
 
 
 def test_a_rollback_that_has_left_no_data_needs_no_choice(volume: Volume) -> None:
