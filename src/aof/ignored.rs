@@ -56,7 +56,8 @@ fn is_missing(path: &Path) -> bool {
 
 /// A file that cannot be read may have data.
 fn has_data(file: &Path) -> bool {
-    file.metadata().is_ok_and(|it| it.len() > 0) && !snapshot::is_empty(file).unwrap_or(false)
+    file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+        && !snapshot::is_empty(file).unwrap_or(false)
 }
 
 /// Moves only this server's files, because servers can share the folder.
@@ -71,13 +72,14 @@ fn refuse_lost_manifest(files: &Files) -> String {
     )
 }
 
+/// The text ends with the command that a pasted full stop would break.
 fn refuse_snapshot(files: &Files) -> String {
     let [manifest, snapshot, aof] =
         [&files.manifest(), &files.snapshot, &files.stem].map(|file| shown(file));
     format!(
         "with `appendonly yes` and no data in the AOF, the server would start empty, and overwrite \
-         its snapshot. To keep the data, run: cp -p {snapshot} {aof} && rm -f {manifest}. To start \
-         empty, run: mv {snapshot} {snapshot}.{}",
+         its snapshot. If that snapshot is outdated, run: mv {snapshot} \
+         {snapshot}.{}. To keep the data, run: cp -p {snapshot} {aof} && rm -f {manifest}",
         name_for_old_data()
     )
 }

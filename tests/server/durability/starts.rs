@@ -45,7 +45,7 @@ fn the_refusal_of_a_first_start_names_a_command_that_keeps_the_data() {
 #[test]
 fn the_refusal_of_a_first_start_names_a_command_that_starts_empty() {
     let mut server = with_snapshot(&[], &["SET customer anna"]);
-    follow(&server.start_and_fail(), "To start empty");
+    follow(&server.start_and_fail(), "is outdated");
     server.start_again();
     assert!(!server.client().exists("customer"));
     let files = fs::read_dir(server.directory()).expect("a directory").flatten();
