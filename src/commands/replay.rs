@@ -2,7 +2,7 @@
 //!
 //! Older servers load the AOF's transactions with the rights of the user `default`, and skip each
 //! command that this user may not run. Even a single write becomes a transaction if its key has
-//! just expired. On each version of Redis, SORT itself asks whether that user may read all keys.
+//! just expired. On each version of Redis, SORT with a pattern asks for that user's rights itself.
 
 use super::{guarded, plain};
 use crate::cluster::unused_key_in;
@@ -42,16 +42,21 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
         return None;
     }
     // An invalid command only gets its error.
-    let key = *guarded::keys_of(ctx, command).ok()?.first()?;
-    if sorts_by_pattern(command) && !may_read_all_keys(user) {
+    let keys = guarded::keys_of(ctx, command).ok()?;
+    let key = *keys.first()?;
+    let name = command[0].bytes().to_ascii_uppercase();
+    // Without STORE, SORT only reads.
+    if name == b"SORT" && keys.len() == 1 {
+        return None;
+    }
+    if !user.may_run(ctx.db(), command) {
+        return Some(String::from_utf8_lossy(&name).into_owned());
+    }
+    if sorts_by_pattern(command) && !may_sort_all_keys(ctx, user) {
         return Some("SORT with BY or GET".into());
     }
     if !ctx.version().loads_aof_as_default() {
         return None;
-    }
-    let name = command[0].bytes().to_ascii_uppercase();
-    if !user.may_run(ctx.db(), command) {
-        return Some(String::from_utf8_lossy(&name).into_owned());
     }
     let mut forms = stored_forms(&name).iter().chain(BESIDE_EACH_WRITE);
     forms.find_map(|form| {
@@ -70,8 +75,9 @@ fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
 }
 
 /// No narrower pattern than `*` matches a key that no client uses.
-fn may_read_all_keys(user: &User) -> bool {
-    user.may_read(OwnedName::new(&unused_key_in(0)).name())
+fn may_sort_all_keys(ctx: Context<'_>, user: &User) -> bool {
+    let words = [&b"SORT"[..], &unused_key_in(0)].map(OwnedName::new);
+    user.may_run(ctx.db(), &words.each_ref().map(OwnedName::name))
 }
 
 /// Returns what a server with this fault can store in place of a command. Newer servers have no

@@ -69,14 +69,6 @@ impl User {
         self.0.is_some_and(|user| check(user.as_ptr()) == OK)
     }
 
-    pub fn may_read(&self, key: Name<'_>) -> bool {
-        let flags = raw::REDISMODULE_CMD_KEY_ACCESS as c_int;
-        // SAFETY: `passes` provides a valid user, and `Name` guarantees a valid key.
-        self.passes(|user| unsafe {
-            server!(RedisModule_ACLCheckKeyPermissions)(user, key.as_ptr(), flags)
-        })
-    }
-
     /// The command must have the right number of arguments.
     pub fn may_run(&self, db: u32, command: &[Name<'_>]) -> bool {
         let (Ok(db), Ok(count)) = (c_int::try_from(db), c_int::try_from(command.len())) else {
@@ -117,7 +109,11 @@ impl Context<'_> {
 
     /// Returns whether the ACL rules allow the client to read a key.
     pub fn may_read(self, key: Name<'_>) -> bool {
-        self.with_user(|user| user.may_read(key)).unwrap_or(true)
+        let flags = raw::REDISMODULE_CMD_KEY_ACCESS as c_int;
+        // SAFETY: `is_allowed` passes a valid user, and `Name` guarantees a valid key.
+        self.is_allowed(|user| unsafe {
+            server!(RedisModule_ACLCheckKeyPermissions)(user, key.as_ptr(), flags)
+        })
     }
 
     /// Returns whether the ACL rules allow the client to run a command in its present database.

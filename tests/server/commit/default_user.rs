@@ -38,7 +38,14 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
         "~* +@all -@hash -get",
         "(~data:* +@all)",
     ];
-    let with_pattern = ["~data:* +@all", "~* +@all -get"].map(|rules| (rules, by_pattern));
+    let with_pattern = [
+        "~data:* +@all",
+        "~* +@all -get",
+        "~* +@all -@dangerous",
+        "%R~* +@all",
+        "~data:* +@all (%R~* +get)",
+    ]
+    .map(|rules| (rules, by_pattern));
     for (rules, commands) in all_rules.map(|rules| (rules, plain)).into_iter().chain(with_pattern) {
         let mut server = Server::with(&[SETTINGS[0], SETTINGS[1], &line_for_default(rules)]);
         let mut client = admin(&server);
@@ -66,7 +73,7 @@ fn reads_and_servers_without_an_aof_need_no_rights_of_default() {
     let mut client = admin(&server);
     let token = client.acquired("k", "alice", 600_000);
     client.say(&format!("LOCK.GUARD k {token} GET a"));
-    client.say(&format!("LOCK.COMMIT k {token} 2 GET a 2 GET b"));
+    client.say(&format!("LOCK.COMMIT k {token} 2 GET a 4 SORT b BY c*"));
     client.say("CONFIG SET appendonly no");
     client.say(&format!("LOCK.GUARD k {token} SET a 1"));
 }
