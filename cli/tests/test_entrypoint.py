@@ -24,7 +24,7 @@ COPIES = [
     "cp -r . ../copy; [ ! -e dump.rdb ] || touch -d tomorrow ../copy/dump.rdb",
     "cp -r . ../copy; find ../copy -exec touch -d @0 {} +",
 ]
-STEPS = int(os.environ.get("STEPS", "15"))
+STEPS = int(os.environ.get("STEPS") or 15)
 # Only Redis 8 notes the end of the AOF in the manifest.
 on_redis_7_and_8 = pytest.mark.parametrize("volume", [7, 8], indirect=True)
 
@@ -289,7 +289,7 @@ def copy_a_master(volume: Volume, count: int) -> None:
 
 @on_redis_7_and_8
 def test_random_stops_and_crashes_are_never_refused(volume: Volume) -> None:
-    seed = int(os.environ.get("SEED", "1"))
+    seed = int(os.environ.get("SEED") or 1 + int(os.environ.get("SEED_OFFSET", 0)))
     print("SEED", seed)
     dice = random.Random(seed)
     count = 0
