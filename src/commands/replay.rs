@@ -60,11 +60,10 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
     }
     let mut forms = stored_forms(&name).iter().chain(BESIDE_EACH_WRITE);
     forms.find_map(|form| {
-        let word = |word: &str| if word == "K" { key.bytes() } else { word.as_bytes() }.to_vec();
-        let words: Vec<_> = form.split(' ').map(|it| OwnedName::new(&word(it))).collect();
-        let words: Vec<_> = words.iter().map(OwnedName::name).collect();
+        let fill = |word| if word == "K" { key.bytes() } else { str::as_bytes(word) };
+        let words = Vec::from_iter(form.split(' ').map(fill));
         let name = form.split(' ').next()?;
-        let is_dropped = !user.may_run(ctx.db(), &words) && ctx.has_command(name.as_bytes());
+        let is_dropped = !user.may_run_words(ctx.db(), &words) && ctx.has_command(name.as_bytes());
         is_dropped.then(|| name.to_owned())
     })
 }
@@ -76,8 +75,7 @@ fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
 
 /// No narrower pattern than `*` matches a key that no client uses.
 fn may_sort_all_keys(ctx: Context<'_>, user: &User) -> bool {
-    let words = [&b"SORT"[..], &unused_key_in(0)].map(OwnedName::new);
-    user.may_run(ctx.db(), &words.each_ref().map(OwnedName::name))
+    user.may_run_words(ctx.db(), &[b"SORT", &unused_key_in(0)])
 }
 
 /// Returns what a server with this fault can store in place of a command. Newer servers have no

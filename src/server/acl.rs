@@ -69,6 +69,13 @@ impl User {
         self.0.is_some_and(|user| check(user.as_ptr()) == OK)
     }
 
+    /// Like [`User::may_run`], for a command that no client has sent.
+    pub fn may_run_words(&self, db: u32, command: &[&[u8]]) -> bool {
+        let words: Vec<_> = command.iter().map(|word| OwnedName::new(word)).collect();
+        let words: Vec<_> = words.iter().map(OwnedName::name).collect();
+        self.may_run(db, &words)
+    }
+
     /// The command must have the right number of arguments.
     pub fn may_run(&self, db: u32, command: &[Name<'_>]) -> bool {
         let (Ok(db), Ok(count)) = (c_int::try_from(db), c_int::try_from(command.len())) else {
@@ -131,9 +138,7 @@ impl Context<'_> {
     }
 
     fn check_command(self, db: u32, command: &[&[u8]]) -> bool {
-        let words: Vec<_> = command.iter().map(|word| OwnedName::new(word)).collect();
-        let words: Vec<_> = words.iter().map(OwnedName::name).collect();
-        self.with_user(|user| user.may_run(db, &words)).unwrap_or(true)
+        self.with_user(|user| user.may_run_words(db, command)).unwrap_or(true)
     }
 
     /// Returns the index of the first command that the ACL rules forbid. That command gets an entry

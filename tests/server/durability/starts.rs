@@ -27,6 +27,15 @@ fn follow(log: &str, choice: &str) {
     assert!(Command::new("sh").args(["-c", command]).status().expect("a shell").success());
 }
 
+/// A server can adopt an old increment at its first start, and run it only at the second.
+fn assert_two_starts_have(server: &mut Server, key: &str, value: &str) {
+    for _ in 0..2 {
+        server.start_again();
+        assert_eq!(server.client().text(&format!("GET {key}")), value);
+        server.stop();
+    }
+}
+
 #[test]
 fn the_refusal_of_a_first_start_names_a_command_that_keeps_the_data() {
     let odd_names = ["dbfilename \"anna's dump\"", "appendfilename \"a b\"", "appenddirname logs"];
@@ -34,11 +43,7 @@ fn the_refusal_of_a_first_start_names_a_command_that_keeps_the_data() {
         let mut server = with_snapshot(settings, &["SET customer anna"]);
         server.start_and_fail();
         follow(&server.start_and_fail(), "To keep the data");
-        for _ in 0..2 {
-            server.start_again();
-            assert_eq!(server.client().text("GET customer"), "anna", "{settings:?}");
-            server.stop();
-        }
+        assert_two_starts_have(&mut server, "customer", "anna");
     }
 }
 
@@ -63,11 +68,7 @@ fn a_backup_that_is_copied_to_a_new_server_is_not_overwritten() {
     let [from, to] = [&source, &server].map(|it| it.directory().join("dump.rdb"));
     fs::rename(from, to).expect("a snapshot");
     follow(&server.start_and_fail(), "To keep the data");
-    for _ in 0..2 {
-        server.start_again();
-        assert_eq!(server.client().text("GET customer"), "anna");
-        server.stop();
-    }
+    assert_two_starts_have(&mut server, "customer", "anna");
 }
 
 #[test]
@@ -176,11 +177,7 @@ fn an_aof_without_its_manifest_is_neither_ignored_nor_run_twice() {
         follow(&server.start_and_fail(), "to give up that data");
         assert!(neighbour.exists());
         follow(&server.start_and_fail(), "To keep the data");
-        for _ in 0..2 {
-            server.start_again();
-            assert_eq!(server.client().text("GET sold"), "1");
-            server.stop();
-        }
+        assert_two_starts_have(&mut server, "sold", "1");
     }
 }
 
