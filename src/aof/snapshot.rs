@@ -34,7 +34,7 @@ pub fn is_empty(path: &Path) -> Result<bool> {
 
 struct Reader(BufReader<File>);
 
-/// What precedes a string.
+/// A length, or the encoding of the string that follows.
 enum Prefix {
     Number(u64),
     /// An integer of this many bytes stands for the string.

@@ -101,8 +101,8 @@ impl Pause {
     /// Makes the old master a replica, and cuts its pause to a short one. If it refuses to follow,
     /// its long pause stays, because it would lose all further writes.
     pub fn demote(&self, old: &mut Member, successor: &Place) -> Result {
-        // A paused replica applies nothing, so no kill may come between these commands. The server
-        // runs them in one go. A transaction would need the permission for EXEC.
+        // A kill after REPLICAOF would leave a paused replica, which applies nothing. So the program
+        // sends these commands together. A transaction would need the permission for EXEC.
         let mut steps = pipe();
         steps.add_command(replicaof(successor));
         steps.cmd("CLIENT").arg("UNPAUSE");

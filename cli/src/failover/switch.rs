@@ -33,7 +33,7 @@ enum Progress {
     KnownWidely,
 }
 
-/// What the program knows of the replicas.
+/// The states of the replicas, if the program has read them.
 enum Replicas {
     /// They have not been asked yet, or a sentinel may have changed them since.
     Unread,

@@ -1,5 +1,5 @@
-//! Older servers load the AOF's transactions with the rights of the user `default`. There, a write
-//! that a restart would drop is refused.
+//! Older servers load the AOF's transactions with the rights of the user `default`. The module
+//! refuses each write that a restart of such a server would drop.
 
 use crate::durability::aof_file;
 use crate::guard::scan::{ARGS, KEYS, guarded_in, refill, replies};
