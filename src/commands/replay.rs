@@ -5,7 +5,6 @@
 //! just expired. On each version of Redis, SORT with a pattern asks for that user's rights itself.
 
 use super::{guarded, plain};
-use crate::cluster::unused_key_in;
 use crate::error::{Error, Guarded};
 use crate::server::acl::User;
 use crate::server::api::{Access, Flags, OwnedName};
@@ -52,7 +51,7 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
     if !user.may_run(ctx.db(), command) {
         return Some(String::from_utf8_lossy(&name).into_owned());
     }
-    if sorts_by_pattern(command) && !may_sort_all_keys(ctx, user) {
+    if sorts_by_pattern(command) && !may_sort_all_keys(ctx, user, *keys.last()?) {
         return Some("SORT with BY or GET".into());
     }
     if !ctx.version().loads_aof_as_default() {
@@ -70,12 +69,16 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
 
 fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
     let is = |word: &Name<'_>, name: &[u8]| word.bytes().eq_ignore_ascii_case(name);
-    is(&command[0], b"SORT") && command.iter().skip(2).any(|it| is(it, b"BY") || is(it, b"GET"))
+    let is_pattern = |[option, value]: &[Name<'_>; 2]| {
+        is(option, b"GET") || is(option, b"BY") && value.bytes().contains(&b'*')
+    };
+    is(&command[0], b"SORT") && command.array_windows().skip(2).any(is_pattern)
 }
 
-/// No narrower pattern than `*` matches a key that no client uses.
-fn may_sort_all_keys(ctx: Context<'_>, user: &User) -> bool {
-    user.may_run_words(ctx.db(), &[b"SORT", &unused_key_in(0)])
+/// Redis needs one selector with both the target and all keys. The empty key stands for all keys:
+/// `~*` allows it, and no narrower pattern with a wildcard does.
+fn may_sort_all_keys(ctx: Context<'_>, user: &User, target: Name<'_>) -> bool {
+    user.may_run_words(ctx.db(), &[b"SORT", b"", b"STORE", target.bytes()])
 }
 
 /// Returns what a server with this fault can store in place of a command. Newer servers have no

@@ -27,6 +27,7 @@ fn line_for_default(rules: &str) -> String {
 fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
     let plain = ["INCR data:sold", "SORT data:list STORE data:sorted"];
     let by_pattern = [plain[0], "SORT data:list BY data:weight:* STORE data:sorted"];
+    let unsorted = [plain[0], "SORT data:list BY nosort STORE data:sorted"];
     let all_rules = [
         "",
         "~* +@all",
@@ -44,9 +45,14 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
         "~* +@all -@dangerous",
         "%R~* +@all",
         "~data:* +@all (%R~* +get)",
-    ]
-    .map(|rules| (rules, by_pattern));
-    for (rules, commands) in all_rules.map(|rules| (rules, plain)).into_iter().chain(with_pattern) {
+        "~data:* +@all (%R~* +sort)",
+        "~data:* +@all (~* +sort)",
+        "~[^s]* +@all",
+    ];
+    let cases = (all_rules.map(|rules| (rules, plain)).into_iter())
+        .chain(with_pattern.map(|rules| (rules, by_pattern)))
+        .chain([("~* +@all -@dangerous", unsorted), ("~data:* +@all", unsorted)]);
+    for (rules, commands) in cases {
         let mut server = Server::with(&[SETTINGS[0], SETTINGS[1], &line_for_default(rules)]);
         let mut client = admin(&server);
         client.say("RPUSH data:list 1");
