@@ -131,7 +131,11 @@ def test_a_stop_after_the_aof_was_switched_off_needs_a_choice(volume: Volume) ->
     assert volume.read() == "new"
 
 
-def test_a_default_acl_of_the_volume_needs_no_choice(volume: Volume) -> None:
+@pytest.mark.parametrize("is_used", [False, True])
+def test_a_default_acl_of_the_volume_needs_no_choice(volume: Volume, is_used: bool) -> None:
+    if is_used:
+        assert volume.start()
+        volume.kill()
     # The kernel's format of `u::rwx,g::rx,o::rx`: a version, and a tag, the rights and an ID for each entry.
     entries = [struct.pack("<HHi", tag, rights, -1) for tag, rights in ((0x01, 7), (0x04, 5), (0x20, 5))]
     try:
