@@ -72,15 +72,17 @@ fn refuse_lost_manifest(files: &Files) -> String {
     )
 }
 
-/// The text ends with the command that a pasted full stop would break.
+/// The text ends with the command that a pasted full stop would break. The server cuts a line of
+/// its log after 1 KB, so each command has the directory only once.
 fn refuse_snapshot(files: &Files) -> String {
     let [manifest, snapshot, aof] =
-        [&files.manifest(), &files.snapshot, &files.stem].map(|file| shown(file));
+        [&files.manifest(), &files.snapshot, &files.stem].map(|file| quoted(file));
+    let (directory, old) = (shown(Path::new(".")), name_for_old_data());
     format!(
         "with `appendonly yes` and no data in the AOF, the server would start empty, and overwrite \
-         its snapshot. If that snapshot is outdated, run: mv {snapshot} \
-         {snapshot}.{}. To keep the data, run: cp -p {snapshot} {aof} && rm -f {manifest}",
-        name_for_old_data()
+         its snapshot. If that snapshot is outdated, run: cd {directory} && mv {snapshot} \
+         {snapshot}.{old}. To keep the data, run: cd {directory} && cp -p {snapshot} {aof} && \
+         rm -f {manifest}"
     )
 }
 
