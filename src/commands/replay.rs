@@ -5,6 +5,7 @@
 //! just expired. On each version of Redis, SORT with a pattern asks for that user's rights itself.
 
 use super::{guarded, plain};
+use crate::cluster::unused_key_in;
 use crate::error::{Error, Guarded};
 use crate::server::acl::User;
 use crate::server::api::{Access, Flags, OwnedName};
@@ -75,10 +76,10 @@ fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
     is(&command[0], b"SORT") && command.array_windows().skip(2).any(is_pattern)
 }
 
-/// Redis needs one selector with both the target and all keys. The empty key stands for all keys:
-/// `~*` allows it, and no narrower pattern with a wildcard does.
+/// Redis needs one selector with both the target and the very pattern `*`.
 fn may_sort_all_keys(ctx: Context<'_>, user: &User, target: Name<'_>) -> bool {
-    user.may_run_words(ctx.db(), &[b"SORT", b"", b"STORE", target.bytes()])
+    user.has_pattern_of_all_keys()
+        && user.may_run_words(ctx.db(), &[b"SORT", &unused_key_in(0), b"STORE", target.bytes()])
 }
 
 /// Returns what a server with this fault can store in place of a command. Newer servers have no

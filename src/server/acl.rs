@@ -49,6 +49,23 @@ impl User {
     /// Returns whether the rules plainly allow each command on each key. That is much faster than a
     /// check of several commands, because the server keeps the text of the rules.
     pub fn has_all_rights(&self) -> bool {
+        self.rules_pass(|rules| {
+            let mut words = rules.rsplit(|byte| *byte == b' ');
+            words.next() == Some(b"+@all")
+                && words.find(|word| !matches!(*word, b"&*" | b"resetchannels" | b"alldbs"))
+                    == Some(b"~*")
+        })
+    }
+
+    /// Returns whether any selector may read the pattern `*`.
+    pub fn has_pattern_of_all_keys(&self) -> bool {
+        self.rules_pass(|rules| {
+            rules.split(|byte| b" (".contains(byte)).any(|word| matches!(word, b"~*" | b"%R~*"))
+        })
+    }
+
+    /// Checks the rules in the form in which `ACL LIST` shows them.
+    fn rules_pass(&self, check: impl FnOnce(&[u8]) -> bool) -> bool {
         // SAFETY: the module looks up all API functions before any of its other code runs.
         let describe = unsafe { raw::RedisModule_GetModuleUserACLString };
         let (Some(user), Some(describe)) = (self.0, describe) else { return false };
@@ -56,12 +73,9 @@ impl User {
         // frees after its last use.
         unsafe {
             let rules = describe(user.as_ptr());
-            let mut words = Name::from_raw(rules).bytes().rsplit(|byte| *byte == b' ');
-            let has_all = words.next() == Some(b"+@all")
-                && words.find(|word| !matches!(*word, b"&*" | b"resetchannels" | b"alldbs"))
-                    == Some(b"~*");
+            let has_passed = check(Name::from_raw(rules).bytes());
             server!(RedisModule_FreeString)(std::ptr::null_mut(), rules);
-            has_all
+            has_passed
         }
     }
 

@@ -48,6 +48,9 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
         "~data:* +@all (%R~* +sort)",
         "~data:* +@all (~* +sort)",
         "~[^s]* +@all",
+        "~ ~data:* +@all",
+        "%RW~* +@all -flushall",
+        "~data:* %R~* +@all",
     ];
     let cases = (all_rules.map(|rules| (rules, plain)).into_iter())
         .chain(with_pattern.map(|rules| (rules, by_pattern)))
