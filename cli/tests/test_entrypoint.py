@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from image_volume import OFFICIAL, Volume
+from image_volume import OFFICIAL, OURS, Volume
 from servers import ROOT, Server, eventually
 from tiers import require
 
@@ -63,6 +63,16 @@ def test_the_aof_begins_with_the_snapshot_of_the_official_image(volume: Volume) 
     assert volume.call("APPEND", "data", "er")
     volume.kill()
     assert volume.read() == "older"
+
+
+def test_two_servers_can_begin_their_aofs_in_one_folder_at_once(volume: Volume) -> None:
+    names = "--dbfilename", "other.rdb", "--appendfilename", "other.aof"
+    volume.write("ours", image=OFFICIAL)
+    volume.write("other", *names, image=OFFICIAL)
+    # The other entrypoint runs in the middle of ours. An invalid option ends its server.
+    other = f"{OURS} redis-server {' '.join(names)} --port invalid"
+    volume.install("sync", f'#!/bin/sh\nrm "$0"\n{other} || true\n')
+    assert [volume.read(), volume.read(*names)] == ["ours", "other"]
 
 
 def test_the_module_refuses_a_start_that_the_entrypoint_misreads(volume: Volume) -> None:
