@@ -129,26 +129,38 @@ pub fn keys_of<'call>(ctx: Context<'_>, command: &[Name<'call>]) -> Result<Keys<
         }
         // The server mistakes the key after STORE for an option if the key is named like one.
         [name, source, options @ ..] if is_named(name, b"SORT") => {
-            [*source].into_iter().chain(sort_target(options)).collect()
+            [*source].into_iter().chain(SortOptions::of(options).target).collect()
         }
         _ => found,
     })
 }
 
-/// Returns the key in which SORT stores its result. The last STORE counts.
-fn sort_target<'call>(options: &[Name<'call>]) -> Option<Name<'call>> {
-    let mut target = None;
-    let mut words = options.iter().copied();
-    // The values of LIMIT are numbers, so they cannot be mistaken for options.
-    while let Some(option) = words.next() {
-        // The server reads an option only up to its first zero byte.
-        let option = option.bytes().split(|byte| *byte == 0).next().unwrap_or_default();
-        let is_named = |name: &[u8]| option.eq_ignore_ascii_case(name);
-        if is_named(b"STORE") {
-            target = words.next();
-        } else if is_named(b"BY") || is_named(b"GET") {
-            words.next();
+/// The further keys that the options of SORT name.
+#[derive(Default)]
+pub struct SortOptions<'call> {
+    /// The key for the result. The last STORE counts.
+    pub target: Option<Name<'call>>,
+    /// Whether the server demands the right to read all keys.
+    pub has_pattern: bool,
+}
+
+impl<'call> SortOptions<'call> {
+    pub fn of(options: &[Name<'call>]) -> Self {
+        let mut found = Self::default();
+        let mut words = options.iter().copied();
+        // The values of LIMIT are numbers, so they cannot be mistaken for options.
+        while let Some(option) = words.next() {
+            // The server reads an option only up to its first zero byte.
+            let option = option.bytes().split(|byte| *byte == 0).next().unwrap_or_default();
+            let is_named = |name: &[u8]| option.eq_ignore_ascii_case(name);
+            if is_named(b"STORE") {
+                found.target = words.next();
+            } else if is_named(b"BY") {
+                found.has_pattern |= words.next().is_some_and(|it| it.bytes().contains(&b'*'));
+            } else if is_named(b"GET") {
+                found.has_pattern |= words.next().is_some();
+            }
         }
+        found
     }
-    target
 }

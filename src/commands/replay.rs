@@ -69,11 +69,8 @@ fn dropped(ctx: Context<'_>, user: &User, command: &[Name<'_>]) -> Option<String
 }
 
 fn sorts_by_pattern(command: &[Name<'_>]) -> bool {
-    let is = |word: &Name<'_>, name: &[u8]| word.bytes().eq_ignore_ascii_case(name);
-    let is_pattern = |[option, value]: &[Name<'_>; 2]| {
-        is(option, b"GET") || is(option, b"BY") && value.bytes().contains(&b'*')
-    };
-    is(&command[0], b"SORT") && command.array_windows().skip(2).any(is_pattern)
+    let [name, _source, options @ ..] = command else { return false };
+    name.bytes().eq_ignore_ascii_case(b"SORT") && guarded::SortOptions::of(options).has_pattern
 }
 
 /// Redis needs one selector with both the target and the very pattern `*`.

@@ -28,6 +28,8 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
     let plain = ["INCR data:sold", "SORT data:list STORE data:sorted"];
     let by_pattern = [plain[0], "SORT data:list BY data:weight:* STORE data:sorted"];
     let unsorted = [plain[0], "SORT data:list BY nosort STORE data:sorted"];
+    let cut_option = [plain[0], "SORT data:list BY\0x data:weight:* STORE data:sorted"];
+    let odd_target = [plain[0], "SORT data:list STORE get STORE data:sorted"];
     let all_rules = [
         "",
         "~* +@all",
@@ -54,7 +56,8 @@ fn a_commit_is_refused_exactly_where_a_restart_drops_the_same_transaction() {
     ];
     let cases = (all_rules.map(|rules| (rules, plain)).into_iter())
         .chain(with_pattern.map(|rules| (rules, by_pattern)))
-        .chain([("~* +@all -@dangerous", unsorted), ("~data:* +@all", unsorted)]);
+        .chain([("~* +@all -@dangerous", unsorted), ("~data:* +@all", unsorted)])
+        .chain([("~data:* +@all", cut_option), ("~* +@all -@dangerous", odd_target)]);
     for (rules, commands) in cases {
         let mut server = Server::with(&[SETTINGS[0], SETTINGS[1], &line_for_default(rules)]);
         let mut client = admin(&server);
