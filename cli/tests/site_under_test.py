@@ -21,11 +21,15 @@ def url(*servers: Server, scheme: str = "redis") -> str:
     return f"{scheme}://" + ",".join(f"127.0.0.1:{server.port}" for server in servers)
 
 
-def choose_server(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    """Makes the further servers of a test use a program from target/servers."""
+def downloaded(name: str) -> str:
     program = ROOT / "target/servers" / name
     require(program.exists(), f"`make servers` has not downloaded {name}")
-    monkeypatch.setenv("REDIS_SERVER", str(program))
+    return str(program)
+
+
+def choose_server(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    """Makes the further servers of a test use a program from target/servers."""
+    monkeypatch.setenv("REDIS_SERVER", downloaded(name))
 
 
 def is_running(pid: int) -> bool:

@@ -5,13 +5,13 @@ import re
 import pytest
 from crashes import field
 from doctor_report import GOOD, faults, follow_advice, report, use_confirmed
+from previous_release import previous_module
 from sales import LEASE_MS, is_free
-from servers import PATIENCE_S, ROOT, Server, eventually
+from servers import PATIENCE_S, Server, eventually
 from setups import is_master, succeeds
 from site_under_test import Site, url
 from test_faults import PLAIN, Job
 from test_waits import metrics
-from tiers import require
 from watched_group import UNCONFIRMED, Group, keeping_writes
 
 
@@ -67,8 +67,7 @@ def test_doctor_warns_of_a_replica_with_the_opt_out(site: Site) -> None:
 
 
 def test_doctor_warns_of_a_replica_whose_module_does_not_pause(site: Site) -> None:
-    module = ROOT / "target/released/libredis_lock.so"
-    require(module.exists(), "scripts/released has not built the module")
+    module = previous_module()
     site.use(*GOOD)
     replica = site.add_replica(*GOOD, f"loadmodule {module}", module=False)
     is_safe = "redislock_watched_by" in replica.client.info("redislock")

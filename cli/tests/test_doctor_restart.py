@@ -5,10 +5,10 @@ import re
 import pytest
 from crashes import block_lease_file, crash, crash_machine, evict_all, field, forget, lease_file
 from doctor_report import CONFIRMED, GOOD, faults, follow_advice, mend, report
+from previous_release import previous_module
 from sales import LEASE_MS, is_free
-from servers import ROOT, eventually, free_port
+from servers import eventually, free_port
 from site_under_test import Site, url
-from tiers import require
 
 WITHOUT_AOF = [*GOOD, "appendonly no"]
 OPT_OUT = "redislock.allow-second-holder yes"
@@ -190,8 +190,7 @@ def test_servers_with_lease_files_can_share_a_directory(site: Site) -> None:
 
 
 def test_a_module_without_a_lease_file(site: Site) -> None:
-    module = ROOT / "target/released/libredis_lock.so"
-    require(module.exists(), "scripts/released has not built the module")
+    module = previous_module()
     server = site.use(*GOOD, f"loadmodule {module}", module=False)
     has_file = "redislock_lease_file" in server.client.info("redislock")
     assert list(faults(site)) == ([] if has_file else ["WARN lease-file"])

@@ -3,14 +3,15 @@
 import os
 import random
 import struct
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from image_volume import OFFICIAL, OURS, Volume
-from servers import ROOT, Server, eventually
+from previous_release import previous_file, previous_module
+from servers import Server, eventually
+from site_under_test import downloaded
 from tiers import require
 
 CHOICES = ["the AOF", "dump.rdb"]
@@ -29,12 +30,6 @@ STEPS = int(os.environ.get("STEPS") or 15)
 on_redis_7_and_8 = pytest.mark.parametrize("volume", [7, 8], indirect=True)
 
 
-def downloaded(name: str) -> str:
-    program = ROOT / "target/servers" / name
-    require(program.exists(), f"`make servers` has not downloaded {name}")
-    return str(program)
-
-
 @pytest.fixture
 def volume(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Volume]:
     """IMAGE_SERVER can name the image's own server, which `make servers` cannot download."""
@@ -45,10 +40,7 @@ def volume(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Volume]:
 
 
 def install_previous_entrypoint(volume: Volume) -> None:
-    commit = subprocess.run([ROOT / "scripts/released", "--commit"], capture_output=True, text=True)
-    require(commit.returncode == 0, "this folder lacks the previous release")
-    show = "git", "show", f"{commit.stdout.strip()}:packaging/entrypoint"
-    volume.install(PREVIOUS, subprocess.check_output(show, cwd=ROOT, text=True))
+    volume.install(PREVIOUS, previous_file("packaging/entrypoint"))
 
 
 def await_next_second() -> None:
@@ -71,7 +63,7 @@ def test_two_servers_can_begin_their_aofs_in_one_folder_at_once(volume: Volume) 
     volume.write("other", *names, image=OFFICIAL)
     # The other entrypoint runs in the middle of ours. An invalid option ends its server.
     other = f"{OURS} redis-server {' '.join(names)} --port invalid"
-    volume.install("sync", f'#!/bin/sh\nrm "$0"\n{other} || true\n')
+    volume.install("sync", f'#!/bin/sh\nrm "$0"\n! {other}\n')
     assert [volume.read(), volume.read(*names)] == ["ours", "other"]
 
 
@@ -238,9 +230,7 @@ def test_a_crash_before_the_first_manifest_needs_no_choice(volume: Volume) -> No
 @pytest.mark.parametrize("had_rollback", [False, True])
 def test_the_volumes_of_the_previous_release_start(volume: Volume, end: str, had_rollback: bool) -> None:
     install_previous_entrypoint(volume)
-    module = ROOT / "target/released/libredis_lock.so"
-    require(module.exists(), "scripts/released has not built the previous release")
-    with volume.using(downloaded("redis-8.8"), str(module)):
+    with volume.using(downloaded("redis-8.8"), previous_module()):
         volume.write("old", image=PREVIOUS)
         if had_rollback:
             volume.write("ignored", image=OFFICIAL)
