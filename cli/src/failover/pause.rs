@@ -13,7 +13,8 @@ use crate::failure::Result;
 use redis_lock_client::redis::{Cmd, cmd, pipe};
 use std::time::Duration;
 
-/// The program renews the short pause all the time. A server keeps the later end of two pauses.
+/// The program renews the short pause in each round. That cannot cut a long pause, because a server
+/// keeps the later end of the two.
 const MAX_SHORT_PAUSE: Duration = Duration::from_secs(5);
 /// A try that fails only after this long has met a silent server, and not a dead one.
 const MIN_SILENCE: Duration = Duration::from_secs(1);

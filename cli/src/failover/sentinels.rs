@@ -26,9 +26,9 @@ struct Watched {
     host: ConnectionInfo,
     orders: Sender<Order>,
     updates: Receiver<Update>,
-    /// `None` until the first try has ended.
+    /// `None` until the sentinel has first answered, or failed to.
     report: Option<Result<Report>>,
-    /// When the try for that report began.
+    /// When the program asked for that report.
     asked_at: Duration,
     request: Request,
 }
