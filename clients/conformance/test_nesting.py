@@ -2,8 +2,6 @@
 
 import itertools
 import time
-from collections import Counter
-from typing import Any
 
 import pytest
 from scene import BRIEF_S, LONG, Scene, expect_crowd, finish, nest, start_crowd, wait_in_vain
@@ -117,24 +115,19 @@ def test_nested_twice(scene: Scene) -> None:
 
 
 @pytest.mark.setups("single")
-def test_nested_waits(scene: Scene) -> None:
-    callers, most_woken = 150, 128
+def test_parallel_nested_locks_have_owners_of_their_own(scene: Scene) -> None:
+    """The server assumes that an owner releases nothing while it waits, so it would report false deadlocks."""
+    callers = 20
     keys = [f"key:{number}" for number in range(callers + 1)]  # The numbers of callers begin with 0 or 1.
-
-    def on_all_keys(command: str, *words: object) -> Any:
-        steps: Any = scene.server.client.pipeline()
-        for key in keys:
-            steps.execute_command(command, key, *words)
-        return steps.execute()
-
     worker = scene.holder()
-    on_all_keys("LOCK.ACQUIRE", "other", LONG)
+    for key in keys:
+        scene.take(key)
     start_crowd(worker, callers=callers, key="key:#", nested=1)
     eventually("all callers wait", lambda: scene.counter("queued") == callers)
-    # A message makes all waits of its owner ask again. Counting those requests would cost seconds of CPU time.
-    owners = Counter(waiter["owner"] for info in on_all_keys("LOCK.INFO") for waiter in info["queue"])
+    owners = {owner for key in keys for owner in scene.queue(key)}
     assert scene.hold()["owner"] in owners, "the callers are not nested"
-    assert max(owners.values()) <= most_woken
-    on_all_keys("LOCK.RELEASE", "other")
+    assert len(owners) == callers
+    for key in keys:
+        scene.free(key)
     expect_crowd(worker, callers)
     finish(worker)

@@ -13,7 +13,7 @@ import pytest
 import replies
 from proxy import Refusals
 from replies import SENTENCES
-from scene import CLOSING_S, Scene, acquire, release
+from scene import CLOSING_S, Scene, acquire, release, send
 from servers import Server, eventually
 from setups import HOST, SLOT, Cluster, Sentinel, Single, succeeds, wait_for_link
 
@@ -199,10 +199,28 @@ def test_write_that_may_have_run_is_not_repeated(scene: Scene) -> None:
         for error in *interruptions, replies.INTERNAL_ERROR, *replies.OF_PROXIES, unknown:
             writer.refusals.begin(error, 1)
             writer.begin(verb)
-            # A guard cannot tell the other errors from those of its command.
-            is_clear = verb == "commit" or error in interruptions
+            # A guard passes on its command's ERR, and Python's libraries remove that word.
+            is_clear = verb == "commit" or error not in replies.OF_PROXIES
             writer.expect("unconfirmed" if is_clear else ("unconfirmed", "error"), runs=1)
     release(writer.worker)
+
+
+@pytest.mark.setups("single", "sentinel", "cluster")
+def test_guarded_write_keeps_the_error_of_its_command(scene: Scene) -> None:
+    worker = scene.worker()
+    acquire(worker)
+    send(worker, "guard XGROUP CREATE {k}stream group 0 MKSTREAM", "ok")
+    for command, text in {
+        "XGROUP CREATE {k}stream group 0": "BUSYGROUP",
+        "XGROUP SETID {k}stream other 0": "NOGROUP",
+        "RESTORE {k}stream 0 data": "BUSYKEY",
+        "INCR {k}stream": "wrong kind of value",
+        "RENAME {k}missing {k}new": "no such key",
+    }.items():
+        seen = send(worker, f"guard {command}", "error")
+        assert text in seen
+        assert "HALTED" not in seen
+    release(worker)
 
 
 @pytest.mark.setups("single", "sentinel", "cluster")

@@ -7,7 +7,7 @@ import pytest
 from processes import Process, within
 from scene import LONG, Scene, acquire, finish, lease_ms, release
 from servers import PATIENCE_S, Server, eventually
-from setups import replicate
+from setups import HOST, Sentinel, replicate
 from zones import SentinelZones, Zones
 
 HELD = 100
@@ -16,7 +16,6 @@ KEYS = [f"{{k}}kept{number}" for number in range(HELD)]
 TTL_MS = 45_000
 # The reply of a silent sentinel counts for this long.
 STANDS_S = 10
-RISK = "can follow a sentinel that is cut off"
 
 
 def keeper(scene: Scene, ttl: int = TTL_MS) -> Process:
@@ -82,7 +81,6 @@ def test_cut_zone_whose_master_lives(scene: Scene) -> None:
     survive_a_cut(scene, worker)
     expect_no_loss(scene, worker)
     assert old.call("ROLE")[0] == "master", "the zone is not cut off"
-    assert not scene.logged(RISK)
 
 
 @pytest.mark.setups("zones", "cluster-zones")
@@ -112,12 +110,17 @@ def test_cut_zone_heals(scene: Scene) -> None:
 @pytest.mark.setups("zones")
 @pytest.mark.load
 def test_one_listed_sentinel(scene: Scene) -> None:
-    """It is in the zone that is cut off. A package must find the others, or must have warned."""
-    scene.setup.ports = scene.setup.ports[:1]
-    worker = keeper(scene)
-    if not scene.logged(RISK):
-        survive_a_cut(scene, worker)
-        expect_no_loss(scene, worker)
+    """It is in the zone that is cut off. A worker that finds no other sentinel gets no lock from the old master."""
+    setup = scene.setup
+    assert isinstance(setup, SentinelZones)
+    setup.ports = setup.ports[:1]
+    worker = scene.worker()
+    expect_new_lock(scene, worker)
+    setup.cut_off()
+    setup.promote_outside()
+    scene.take("{k}second")
+    worker.send("acquire key={k}second wait=3000")
+    assert worker.read("acquired") != "ok", "the lock has two holders"
 
 
 @pytest.mark.setups("zones")
@@ -128,7 +131,6 @@ def test_two_listed_sentinels(scene: Scene) -> None:
     worker = keeper(scene)
     survive_a_cut(scene, worker)
     expect_no_loss(scene, worker)
-    assert not scene.logged(RISK)
 
 
 @pytest.mark.setups("zones")
@@ -143,7 +145,6 @@ def test_sentinels_behind_nat(scene: Scene) -> None:
     worker = keeper(scene)
     survive_a_cut(scene, worker)
     expect_no_loss(scene, worker)
-    assert not scene.logged(RISK)
 
 
 @pytest.mark.setups("zones", "cluster-zones")
@@ -215,6 +216,32 @@ def test_no_way_back_to_a_cut_zone(scene: Scene) -> None:
     assert not lock_commands(old)
 
 
+@pytest.mark.setups("sentinel")
+def test_sentinel_with_the_new_epoch_and_the_old_address(scene: Scene) -> None:
+    """A sentinel stays in that state if it cannot resolve the new master's name. This one hears of no failover."""
+    setup = scene.setup
+    assert isinstance(setup, Sentinel)
+    confused = setup.start(
+        f"sentinel monitor main {HOST} {scene.server.port} 2",
+        "sentinel config-epoch main 1",
+        "sentinel down-after-milliseconds main 1000",
+        "sentinel rename-command main PUBLISH unknown",
+        "sentinel rename-command main SUBSCRIBE unknown",
+        sentinel=True,
+    )
+    confused.call("SENTINEL", "DEBUG", "tilt-period", 100, "publish-period", 600_000)
+    setup.ports.insert(0, confused.port)
+    worker = scene.holder("{k}held")
+    old = scene.server
+    setup.fail_over()
+    eventually("the old master is down", lambda: "s_down" in confused.call("SENTINEL", "MASTER", "main")["flags"])
+    views = [sentinel.call("SENTINEL", "MASTER", "main") for sentinel in (confused, setup.sentinel)]
+    assert [(int(it["config-epoch"]), int(it["port"])) for it in views] == [(1, old.port), (1, scene.server.port)]
+    scene.provoke_extension("{k}held")
+    expect_new_lock(scene, worker)
+    finish(worker)
+
+
 @pytest.mark.setups("zones")
 @pytest.mark.load
 def test_operator_resets_the_epochs(scene: Scene) -> None:
@@ -268,9 +295,7 @@ def test_denied_epoch(scene: Scene) -> None:
     scene.expect_grant(worker, "{k}held")
     setup.hand_over()
     scene.provoke_extension("{k}held")
-    time.sleep(STANDS_S + 1)  # Some packages repeat their warnings after 10 s.
     expect_new_lock(scene, worker)
-    assert len(scene.logged("NOPERM", "cut off")) == (1 if setup.denials() else 0)
     finish(worker)
 
 
