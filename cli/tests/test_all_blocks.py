@@ -27,7 +27,7 @@ TESTED = {
 }
 # Words of the blocks that are no sequence of steps.
 EXEMPT = [
-    "#!/bin/sh",  # These are files, which test_recipes.py runs.
+    'make-report "$day"',  # It is a part of a file, which test_recipes.py runs.
     "has_recovered",  # It only waits. See test_rolling_restart.py.
     "make test",  # These are lists to choose from.
     "redis-lock release",

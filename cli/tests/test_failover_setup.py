@@ -11,7 +11,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from servers import ROOT, Server, eventually
 from site_under_test import Site, choose_server, url
-from test_recipes import MASTER_CLI, RECIPES, WITH_REDIS_CLI, WITH_TAKEOVER, Hosts
+from test_recipes import NIGHTLY_REPORT, RECIPES, Hosts, with_password
 
 PLANNED_FAILOVER = script("redis-password failover")
 
@@ -78,21 +78,18 @@ def test_redis_cli_with_another_password_for_the_sentinels(site: Site) -> None:
     assert group.type_in(f"REDIS_SENTINEL_PASSWORD=other\n{prefix} redis-cli -h redis-1 -p 26379 PING") == "PONG\n"
 
 
-def test_the_cron_scripts_follow_a_failover(site: Site) -> None:
+def test_the_cron_script_follows_a_failover(site: Site) -> None:
     group = PageGroup(site)
     group.add_sentinels()
     group.type_in(PLANNED_FAILOVER)
     group.expect_lock_on(group.await_new_master())
-    [export] = re.findall(r"`(export REDISCLI_AUTH=.*?)`", RECIPES)
-    [option] = re.findall(r"`(--password-file \S+)`", RECIPES)
-    replacements = re.findall(r"`([^`]+)` in place of `([^`]+)`", RECIPES.partition("### With Sentinel")[2])
-    for cron_script in WITH_REDIS_CLI, WITH_TAKEOVER:
-        commands = cron_script.replace("redis-lock -u", f"redis-lock {option} -u")
-        for new, old in replacements:
-            commands = commands.replace(old, new)
-        hosts = Hosts(site, group.localize(f"{export}\n{commands}"), group.servers[0].port)
-        hosts.install("master-cli", group.localize(MASTER_CLI))
-        hosts.assert_one_run()
+    [address] = re.findall(r"`REDIS_URL=(redis\+sentinel\S+)`", RECIPES)
+    [option] = re.findall(r"`(--sentinel-password-file \S+)`", RECIPES)
+    [(new, old)] = re.findall(r"`([^`]+)` in place of `([^`]+)`", RECIPES)
+    commands = with_password(NIGHTLY_REPORT.replace("redis-lock run", f"redis-lock run {option}")).replace(old, new)
+    hosts = Hosts(site, group.localize(address), commands.replace("/etc/redis-password", str(group.password_file)))
+    hosts.install("master-cli", group.localize((ROOT / "examples/shell/master-cli").read_text()))
+    hosts.assert_one_run()
 
 
 def test_doctor_warns_of_an_open_sentinel_until_the_steps_close_it(site: Site) -> None:

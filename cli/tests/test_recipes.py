@@ -1,7 +1,8 @@
-"""Runs the cron scripts of RECIPES as cron would, and the recipe for `QUEUE` in a cluster."""
+"""Runs the cron script of examples/shell as cron would, and checks the rest of RECIPES."""
 
 import re
 import subprocess
+import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -11,23 +12,30 @@ import pytest
 import redis
 from pages import block
 from servers import PATIENCE_S, PROGRAM, ROOT, Server, eventually
-from site_under_test import SHELL_LIMIT_S, Site
+from site_under_test import SHELL_LIMIT_S, Site, url
 
 RECIPES = (ROOT / "docs/RECIPES.md").read_text()
-WITH_REDIS_CLI, WITH_TAKEOVER, MASTER_CLI = re.findall(r"```sh\n(#!/bin/sh.*?)```", RECIPES, re.DOTALL)
-each_script = pytest.mark.parametrize("script", [WITH_REDIS_CLI, WITH_TAKEOVER], ids=["redis-cli", "takeover"])
+NIGHTLY_REPORT = (ROOT / "examples/shell/nightly-report").read_text()
+DAY = "2030-01-01"  # It must not change during a test.
+MARK = f"report:{{nightly}}:{DAY}:finished"
+
+
+def with_password(script: str) -> str:
+    """Changes the script as the page says."""
+    [export] = re.findall(r"`(export REDISCLI_AUTH=.*?)`", RECIPES)
+    [option] = re.findall(r"`(--password-file \S+)`", RECIPES)
+    return script.replace("\n", f"\n{export}\n", 1).replace("redis-lock run", f"redis-lock {option} run")
 
 
 class Hosts:
-    """Hosts with a script in their crontabs. A folder stands for their /usr/local/bin."""
+    """Hosts with the script in their crontabs. A folder stands for their /usr/local/bin."""
 
-    def __init__(self, site: Site, script: str, port: int) -> None:
+    def __init__(self, site: Site, address: str, script: str = NIGHTLY_REPORT) -> None:
         self.local = Path(mkdtemp(dir=site.folder))
+        self.env = {"PATH": "/usr/bin:/bin", "REDIS_URL": address}
         (self.local / "redis-lock").symlink_to(PROGRAM)
         self.set_job("echo made")
-        script = script.replace("-h redis.example", f"-p {port}").replace("redis.example", f"127.0.0.1:{port}")
-        # The day must not change during the test.
-        self.script = script.replace("/usr/local/bin", str(self.local)).replace("$(date +%F)", "2030-01-01")
+        self.install("nightly-report", script.replace("/usr/local/bin", str(self.local)).replace("$(date +%F)", DAY))
 
     def set_job(self, line: str) -> None:
         self.install("make-report", f"#!/bin/sh\n{line}\n")
@@ -37,12 +45,17 @@ class Hosts:
         program.write_text(text)
         program.chmod(0o755)
 
+    def start_one(self) -> subprocess.Popen[str]:
+        script = self.local / "nightly-report"
+        return subprocess.Popen(script, env=self.env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+
     def run_one(self) -> tuple[int, str]:
-        command = ["/bin/sh", "-c", self.script]
-        done = subprocess.run(
-            command, env={"PATH": "/usr/bin:/bin"}, input="", stdout=subprocess.PIPE, text=True, timeout=SHELL_LIMIT_S
-        )
-        return done.returncode, done.stdout
+        host = self.start_one()
+        try:
+            output, _ = host.communicate(timeout=SHELL_LIMIT_S)
+        finally:
+            host.kill()
+        return host.returncode, output
 
     def assert_one_run(self) -> None:
         with ThreadPoolExecutor() as threads:
@@ -59,51 +72,63 @@ def end_outage_after_three_refusals(server: Server) -> None:
     server.call("CONFIG", "SET", "min-replicas-to-write", 0)
 
 
-@each_script
-def test_the_job_runs_once(site: Site, script: str) -> None:
-    Hosts(site, script, site.server.port).assert_one_run()
+def test_each_excerpt_stands_in_the_example_that_is_linked_before_it() -> None:
+    excerpts = list(re.finditer(r"```(?:python|ts|js|sh|sql)\n(.*?)```", RECIPES, re.DOTALL))
+    assert excerpts
+    for excerpt in excerpts:
+        *_, path = re.findall(r"\]\(\.\./(examples/\S+?)\)", RECIPES[: excerpt.start()])
+        example = (ROOT / path).read_text()
+        assert any("\n" + textwrap.indent(excerpt[1], " " * depth) in example for depth in range(20)), excerpt[1]
 
 
-@pytest.mark.parametrize(
-    ("script", "command"),
-    [
-        pytest.param(WITH_REDIS_CLI, rb"LOCK\.ACQUIRE", id="redis-cli"),
-        pytest.param(WITH_TAKEOVER, rb"LOCK\.ACQUIRE", id="takeover-acquire"),
-        pytest.param(WITH_TAKEOVER, rb"\nGET\r", id="takeover-read"),
-        pytest.param(WITH_TAKEOVER, rb"\nSET\r", id="takeover-write"),
-    ],
-)
-def test_the_host_that_loses_a_reply_runs_the_job(site: Site, script: str, command: bytes) -> None:
+def test_the_job_runs_once(site: Site) -> None:
+    Hosts(site, site.url).assert_one_run()
+    calls = site.server.call("INFO", "commandstats")
+    assert (calls["cmdstat_lock.guard"]["calls"], calls["cmdstat_lock.commit"]["calls"]) == (4, 1)
+    assert site.server.call("TTL", MARK) > 24 * 3600
+
+
+@pytest.mark.parametrize("has_committed", [False, True])
+def test_another_host_finishes_the_day_of_a_killed_one(site: Site, has_committed: bool) -> None:
+    proxy = site.add_proxy()
+    commit = rb"LOCK\.COMMIT"
+    if has_committed:
+        proxy.slow_after, proxy.delay_s = commit, 600
+    else:
+        proxy.silent_after = commit
+    with Hosts(site, f"redis://127.0.0.1:{proxy.port}").start_one() as host:
+        try:
+            eventually("the commit is sent", lambda: any(link.has_sent(commit) for link in proxy.links))
+            eventually("it has run, if it may", lambda: site.server.call("EXISTS", MARK) == has_committed)
+        finally:
+            host.kill()
+    site.server.call("DEL", "report:{nightly}:lock")  # as if it had expired
+    others = Hosts(site, site.url)
+    others.set_job('echo "made $1"')
+    assert [others.run_one() for _ in range(2)] == [(0, "" if has_committed else f"made {DAY}\n"), (0, "")]
+
+
+@pytest.mark.parametrize("command", [rb"LOCK\.ACQUIRE", rb"\nGET\r", rb"\nSET\r"], ids=["acquire", "read", "write"])
+def test_the_host_that_loses_a_reply_runs_the_job(site: Site, command: bytes) -> None:
     proxy = site.add_proxy()
     proxy.lose_replies(command, 1)
-    hosts = Hosts(site, script, proxy.port)
+    hosts = Hosts(site, f"redis://127.0.0.1:{proxy.port}")
     assert [hosts.run_one() for _ in range(2)] == [(0, "made\n"), (0, "")]
     assert proxy.replies_to_lose == 0
 
 
-@pytest.mark.parametrize(
-    ("script", "command"), [(WITH_REDIS_CLI, rb"LOCK\.ACQUIRE"), (WITH_TAKEOVER, rb"\nGET\r")], ids=["first", "second"]
-)
-def test_a_silent_connection_does_not_stop_the_job(site: Site, script: str, command: bytes) -> None:
+def test_a_silent_connection_does_not_stop_the_job(site: Site) -> None:
     proxy = site.add_proxy()
-    proxy.silent_after = command
+    proxy.silent_after = read = rb"\nGET\r"
     with ThreadPoolExecutor() as threads:
-        host = threads.submit(Hosts(site, script, proxy.port).run_one)
-        eventually("it is silent", lambda: any(link.is_cut and link.has_sent(command) for link in proxy.links))
+        host = threads.submit(Hosts(site, f"redis://127.0.0.1:{proxy.port}").run_one)
+        eventually("it is silent", lambda: any(link.is_cut and link.has_sent(read) for link in proxy.links))
         proxy.silent_after = None
         assert host.result() == (0, "made\n")
 
 
-def test_the_first_script_outlasts_a_short_outage(site: Site) -> None:
-    site.server.call("CONFIG", "SET", "min-replicas-to-write", 1)
-    with ThreadPoolExecutor() as threads:
-        host = threads.submit(Hosts(site, WITH_REDIS_CLI, site.server.port).run_one)
-        end_outage_after_three_refusals(site.server)
-        assert host.result() == (0, "made\n")
-
-
 def test_the_end_of_the_job_is_recorded_after_a_short_outage(site: Site) -> None:
-    hosts = Hosts(site, WITH_TAKEOVER, site.server.port)
+    hosts = Hosts(site, site.url)
     hosts.set_job(f"echo made; redis-cli -p {site.server.port} CONFIG SET min-replicas-to-write 1 >/dev/null")
     with ThreadPoolExecutor() as threads:
         host = threads.submit(hosts.run_one)
@@ -112,51 +137,36 @@ def test_the_end_of_the_job_is_recorded_after_a_short_outage(site: Site) -> None
     assert hosts.run_one() == (0, "")
 
 
-def test_the_end_of_the_job_is_recorded_with_a_commit(site: Site) -> None:
-    assert Hosts(site, WITH_TAKEOVER, site.server.port).run_one() == (0, "made\n")
-    calls = site.server.call("INFO", "commandstats")
-    assert (calls["cmdstat_lock.guard"]["calls"], calls["cmdstat_lock.commit"]["calls"]) == (1, 1)
-    assert site.server.call("TTL", "report:{nightly}:2030-01-01:finished") > 0
-
-
-@each_script
-def test_the_job_runs_once_with_the_setup_of_failover(site: Site, script: str) -> None:
+def test_the_job_runs_once_with_the_setup_of_failover(site: Site) -> None:
     settings = block("confirm-grants yes")
-    assert any("max-ttl-ms" in line for line in settings)
     master = site.use(*settings)
     for _ in range(2):
         site.add_replica(*settings)
     master.call("LOCK.ACQUIRE", "ready", "test", 1000, "BLOCK", 20_000)
-    Hosts(site, script, master.port).assert_one_run()
+    Hosts(site, site.url).assert_one_run()
 
 
-@each_script
 @pytest.mark.parametrize("entry", [0, 1])
-def test_the_job_runs_once_through_each_master_of_a_cluster(site: Site, script: str, entry: int) -> None:
-    nodes = site.use_cluster()
-    Hosts(site, script.replace("redis://", "redis+cluster://"), nodes[entry].port).assert_one_run()
+def test_the_job_runs_once_through_each_master_of_a_cluster(site: Site, entry: int) -> None:
+    Hosts(site, url(site.use_cluster()[entry], scheme="redis+cluster")).assert_one_run()
 
 
-@each_script
-def test_the_job_runs_once_with_a_password(site: Site, script: str) -> None:
-    (export,) = re.findall(r"`(export REDISCLI_AUTH=.*?)`", RECIPES)
-    ((option, path),) = re.findall(r"`(--password-file) (\S+)`", RECIPES)
-    script = f"{export}\n" + script.replace("redis-lock -u", f"redis-lock {option} {path} -u")
+def test_the_job_runs_once_with_a_password(site: Site) -> None:
     password_file = site.folder / "password"
     password_file.write_text("secret\n")
     site.server.demand_password("secret")
-    Hosts(site, script.replace(path, str(password_file)), site.server.port).assert_one_run()
+    script = with_password(NIGHTLY_REPORT).replace("/etc/redis-password", str(password_file))
+    Hosts(site, site.url, script).assert_one_run()
 
 
-@each_script
-def test_an_error_starts_no_job(site: Site, script: str) -> None:
-    status, output = Hosts(site, script, site.use(module=False).port).run_one()
+def test_an_error_starts_no_job(site: Site) -> None:
+    status, output = Hosts(site, url(site.use(module=False))).run_one()
     assert status != 0
     assert output == ""
 
 
 def test_another_host_takes_over_a_failed_job(site: Site) -> None:
-    hosts = Hosts(site, WITH_TAKEOVER, site.server.port)
+    hosts = Hosts(site, site.url)
     hosts.set_job("exit 3")
     assert hosts.run_one() == (3, "")
     hosts.set_job("echo made")
