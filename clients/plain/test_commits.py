@@ -1,8 +1,9 @@
-"""A commit has one of four outcomes, and neither an example nor its client sends it twice."""
+"""A commit or a guarded write has a true outcome, and neither an example nor its client sends it twice."""
 
 import json
 import socket
 from contextlib import suppress
+from itertools import product
 
 import pytest
 from group import Group
@@ -17,6 +18,7 @@ each_client = pytest.mark.parametrize("holder", holders("php", "ruby"), ids=str)
 each_example = pytest.mark.parametrize("holder", holders("php", "symfony", "laravel", "ruby"), ids=str)
 # In a cluster, the first master has the lock `b` and this counter.
 INCR = '[["INCR","{b}:n"]]'
+WRITES = f"commit {INCR}", "guard INCR {b}:n"
 HALTING = '[["INCR","{b}:n"],["LPOP","{b}:n"],["INCR","{b}:n"]]'
 
 
@@ -64,30 +66,25 @@ def test_a_commit_is_done_halted_or_refused(site: Site, holder: Holder) -> None:
 
 @each_client
 def test_only_a_known_refusal_means_not_run(site: Site, holder: Holder) -> None:
-    refusals = Refusals(b"LOCK.COMMIT")
+    refusals = Refusals(b"LOCK.COMMIT", b"LOCK.GUARD")
     proxy = site.add_proxy(refusals)
     alice = holder.start(site, proxy.port, Settings())
     ask(alice, "lock b", "held")
-    outcomes = {
-        "upstream failure": "unconfirmed",
-        "ERR upstream says READONLY now": "unconfirmed",
-        "ERR internal error in redislock": "unconfirmed",
-        "STALEMATE of a proxy": "unconfirmed",
-        "ASKING is unknown": "unconfirmed",
-        "TRYAGAIN later": "error",
-        "READONLY replica": "error",
-        "ERR wrong number of arguments for it": "error",
-    }
-    for error, outcome in outcomes.items():
+    unknown = "upstream failure", "ERR internal error in redislock", "STALEMATE of a proxy", "ASKING is unknown"
+    of_commands = "ERR is not READONLY", "BUSYKEY x", "BUSYGROUP x", "NOGROUP x", "INVALIDOBJ x"
+    known = "TRYAGAIN later", "READONLY replica", "ERR wrong number of arguments for it"
+    errors = *unknown, SENTENCES["UNBLOCKED"], *of_commands, *known
+    not_run = {f"commit {INCR}": known, "guard INCR {b}:n": known + of_commands, "guard get {b}:n": errors}
+    for line, error in product(not_run, errors):
         refusals.begin(error, 1)
-        assert error in ask(alice, f"commit {INCR}", outcome)
-    assert refusals.seen == len(outcomes)
+        assert error in ask(alice, line, "error" if error in not_run[line] else "unconfirmed")
+    assert refusals.seen == len(not_run) * len(errors)
 
     proxy.rewrite = lambda words: [words[0].replace(b"COMMIT", b"UNKNOWN"), *words[1:]]
     assert "loaded redis-lock?" in ask(alice, f"commit {INCR}", "error")
     proxy.refuse()
     ask(alice, "guard GET data", "error")  # Only now does the client know that its connection has gone.
-    assert "was not sent" in ask(alice, f"commit {INCR}", "error")
+    assert all("was not sent" in ask(alice, write, "error") for write in WRITES)
 
 
 @pytest.mark.parametrize(
@@ -98,35 +95,27 @@ def test_only_a_known_refusal_means_not_run(site: Site, holder: Holder) -> None:
     ],
     ids=str,
 )
-def test_a_commit_that_has_run_is_not_sent_again(site: Site, holder: Holder, topology: str) -> None:
+def test_a_write_that_has_run_is_not_sent_again(site: Site, holder: Holder, topology: str) -> None:
     proxy, port = hide_behind_proxy(site, topology)
     settings = Settings(timeout=LOSS_TIMEOUT_S, sentinel=topology == "sentinel", cluster=topology == "cluster")
     alice = holder.start(site, port, settings)
     ask(alice, "lock b", "held")
-    proxy.lose_replies(rb"LOCK\.COMMIT", 1)
-    ask(alice, f"commit {INCR}", "unconfirmed")
-    assert site.server.call("GET", "{b}:n") == "1"
-    assert ask(alice, f"commit {INCR}", "ok") == "[2]", "a new connection finds the lock's server"
+    for write in WRITES:
+        proxy.lose_replies(rb"INCR", 1)
+        ask(alice, write, "unconfirmed")
+        assert ask(alice, write, "ok") in ("[2]", "2"), "a new connection finds the lock's server"
+        assert site.server.call("GETDEL", "{b}:n") == "2"
 
     # Predis looks for the first word anywhere in an error, and redis-rb 6 for the second. This error quotes both.
     halting = commit(["INCR", "{b}:n"], ["EXPIRE", "{b}:n", 600, "CLUSTERDOWN,NOPROTO"])
     assert ask(alice, halting, "halted") == "2"
-    assert site.server.call("GET", "{b}:n") == "3"
+    assert site.server.call("GETDEL", "{b}:n") == "1"
 
-    script = b"redis.call('INCR', KEYS[1]) return redis.error_reply('CLUSTERDOWN The cluster is down')"
-    proxy.rewrite = lambda words: [b"EVAL", script, b"1", b"{b}:n"] if words[0] == b"LOCK.COMMIT" else words
-    assert "CLUSTERDOWN" in ask(alice, f"commit {INCR}", "unconfirmed")
-    assert site.server.call("GET", "{b}:n") == "4"
-
-
-@each_client
-def test_a_guarded_write_is_unconfirmed_after_unblocked(site: Site, holder: Holder) -> None:
-    refusals = Refusals(b"LOCK.GUARD")
-    alice = holder.start(site, site.add_proxy(refusals).port, Settings())
-    ask(alice, "lock b", "held")
-    refusals.begin(SENTENCES["UNBLOCKED"], 1)
-    ask(alice, "guard INCR {b}:n", "unconfirmed")
-    assert refusals.seen == 1
+    script = b"redis.call('INCR', KEYS[1]) return redis.error_reply('CLUSTERDOWN NOPROTO')"
+    proxy.rewrite = lambda words: [b"EVAL", script, b"1", b"{b}:n"] if b"INCR" in words else words
+    for write in WRITES:
+        assert "CLUSTERDOWN" in ask(alice, write, "unconfirmed")
+        assert site.server.call("GETDEL", "{b}:n") == "1"
 
 
 def test_a_commit_waits_for_its_replicas(site: Site, suite: str) -> None:
@@ -196,8 +185,8 @@ def test_an_outage_hides_no_outcome_that_the_work_has_caught(site: Site, holder:
     proxy = site.add_proxy()
     alice = holder.start(site, proxy.port, Settings(timeout=LOSS_TIMEOUT_S))
     ask(alice, "lock b", "held")
-    proxy.lose_replies(rb"LOCK\.COMMIT", 1)
-    ask(alice, f"commit {INCR}", "unconfirmed")
+    proxy.lose_replies(rb"INCR", 1)
+    ask(alice, "guard INCR {b}:n", "unconfirmed")
     proxy.refuse()
     ask(alice, "done", "unconfirmed")
 
@@ -230,21 +219,16 @@ def test_the_frameworks_hide_no_outcome_when_they_release_by_themselves(site: Si
     assert php(suite, code) == "xx"
 
 
-def commit_with_phpredis(suite: str, client: str, value: str = "1") -> str:
-    """Returns the class of the exception."""
-    code = rf"""
-        $locks = new RedisLock\Locks(function () {{ {client} return $redis; }});
-        try {{
-            (new RedisLock\Hold($locks->connection, 'k', 'alice', 1))->commit([['SET', 'data', {value}]]);
-        }} catch (RedisLock\LockError $error) {{
-            echo $error::class;
-        }}"""
-    return php(suite, code)
-
-
-def test_phpredis_takes_no_error_of_a_new_connection_for_a_refusal(suite: str) -> None:
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_phpredis_takes_no_error_of_a_new_connection_for_a_refusal(suite: str, is_cluster: bool) -> None:
     def close_and_be_full(listener: socket.socket) -> None:
         """The commit is larger than the sockets' buffers, so the client finds the end as soon as it has written."""
+        if is_cluster:
+            with listener.accept()[0] as seed:
+                seed.recv(65536)
+                seed.sendall(
+                    b"*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:%d\r\n" % listener.getsockname()[1]
+                )
         with listener.accept()[0] as first:
             first.recv(65536)
             first.sendall(b":1\r\n")
@@ -257,19 +241,15 @@ def test_phpredis_takes_no_error_of_a_new_connection_for_a_refusal(suite: str) -
             second.recv(1)
 
     with fake_server(close_and_be_full) as listener:
-        client = f"$redis = new Redis(); $redis->connect('127.0.0.1', {listener.getsockname()[1]});"
-        assert commit_with_phpredis(suite, client, "str_repeat('x', 40_000_000)") == r"RedisLock\CommitUnconfirmed"
-
-
-def test_half_a_reply_in_a_cluster_of_phpredis_is_unconfirmed(suite: str) -> None:
-    def break_off(listener: socket.socket) -> None:
-        slots = b"*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:%d\r\n" % listener.getsockname()[1]
-        for replies in [slots], [b":1\r\n", b"*1\r\n?"]:
-            with listener.accept()[0] as connection:
-                for reply in replies:
-                    connection.recv(65536)
-                    connection.sendall(reply)
-
-    with fake_server(break_off) as listener:
-        client = f"$redis = new RedisCluster(null, ['127.0.0.1:{listener.getsockname()[1]}'], 9, {LOSS_TIMEOUT_S});"
-        assert commit_with_phpredis(suite, client) == r"RedisLock\CommitUnconfirmed"
+        port = listener.getsockname()[1]
+        single = f"$redis = new Redis(); $redis->connect('127.0.0.1', {port}); return $redis;"
+        cluster = f"return new RedisCluster(null, ['127.0.0.1:{port}'], 9, {LOSS_TIMEOUT_S});"
+        code = rf"""
+            $locks = new RedisLock\Locks(function () {{ {cluster if is_cluster else single} }});
+            $hold = new RedisLock\Hold($locks->connection, 'k', 'alice', 1);
+            try {{
+                $hold->guard('SET', 'data', str_repeat('x', 40_000_000));
+            }} catch (RedisLock\LockError $error) {{
+                echo $error::class;
+            }}"""
+        assert php(suite, code) == r"RedisLock\CommitUnconfirmed"

@@ -91,7 +91,7 @@ def test_lost_replies(site: Site, holder: Holder) -> None:
     proxy.lose_replies(rb"LOCK\.EXTEND", 1)
     ask(alice, "lock k", "held")
     proxy.lose_replies(rb"INCR", 1)
-    assert "may have run" in ask(alice, "guard INCR n", "error")
+    ask(alice, "guard INCR n", "unconfirmed")
     assert ask(alice, "guard GET n", "ok") == '"1"', "she has not repeated the write, and is still in her database"
     proxy.lose_replies(rb"LOCK\.RELEASE", 1)
     ask(alice, "done", "ok")
@@ -135,7 +135,8 @@ def test_one_holder_without_an_aof(site: Site, holder: Holder, fault: Callable[[
     ask(alice, "lock k", "held")
     fault(site.server)
     # Her first guard can meet the closed connection.
-    eventually("she hears of her loss", lambda: ask(alice, "guard SET data alice", "") == "lost")
+    eventually("she hears of her loss", lambda: ask(alice, "guard GET data", "") == "lost")
+    ask(alice, "guard SET data alice", "lost")
     assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000, "QUEUE", 600_000) is None, "she still works"
     ask(alice, "done", "lost")
     assert site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000), "she has released the lock"

@@ -55,7 +55,7 @@ def move_slot(slot: int, source: Server, target: Server) -> None:
 def test_a_cluster_with_a_prefix(site: Site, holder: Holder) -> None:
     first, second = site.use_cluster()
     alice = holder.start(site, first.port, Settings(cluster=True, prefix="shop:", wait=0.05))
-    for name in "abcdef":
+    for name in *"abcdef", 'job:{}:{"id":1}':
         master = [first, second][first.call("CLUSTER", "KEYSLOT", f"shop:{name}") // 8192]
         master.call("LOCK.ACQUIRE", f"shop:{name}", "bob", 600_000)
         ask(alice, f"lock {name}", "taken")
@@ -158,6 +158,15 @@ def test_a_client_whose_set_up_has_failed_is_replaced(site: Site, suite: str) ->
         }}"""
     assert php(suite, code) == "xx"
     assert list(site.server.call("INFO", "keyspace")) == ["db5"]
+
+
+def test_an_invalid_address_shows_no_password(suite: str) -> None:
+    code = r"""
+        $locks = new RedisLock\Locks(fn () => new Predis\Client('redis://alice:secret/@127.0.0.1'));
+        try { $locks->acquire('k', 1000); } catch (RedisLock\LockError $error) { echo $error; }"""
+    shown = php(suite, code)
+    assert "address" in shown
+    assert "secret" not in shown
 
 
 def test_a_forked_process_gets_its_own_connection(site: Site, suite: str) -> None:

@@ -14,13 +14,16 @@ pytestmark = pytest.mark.parametrize("holder", holders("ruby"), ids=str)
 TTL_S = 3 * SHORT_S
 
 
+def client_class(holder: Holder) -> str:
+    return "Redis" if holder.client == "redis-rb" else "RedisClient"
+
+
 def with_locks(holder: Holder, port: int, code: str) -> list[str]:
     """Runs code that has `locks`, and returns the words that it prints."""
-    library, client = ("redis", "Redis") if holder.client == "redis-rb" else ("redis-client", "RedisClient")
     prelude = f"""
-        require "{library}"
+        require "{holder.client.removesuffix("-rb")}"
         require "{ROOT}/examples/ruby/redis_lock"
-        locks = RedisLock::Locks.new({client}, host: "127.0.0.1", port: {port}, timeout: 600)"""
+        locks = RedisLock::Locks.new({client_class(holder)}, host: "127.0.0.1", port: {port}, timeout: 600)"""
     return ruby(holder.suite, prelude + code).split()
 
 
@@ -101,6 +104,32 @@ def test_an_interrupted_command_leaves_no_lock(site: Site, holder: Holder) -> No
     assert site.server.waiters("taken") == 0
 
 
+def test_only_an_exception_or_a_kill_skips_the_last_check(site: Site, holder: Holder) -> None:
+    code = f"""
+        define_method(:lose) {{ {client_class(holder)}.new(port: {site.server.port}, timeout: 600).call("DEL", "k") }}
+        ways = [
+          ->(step) {{ locks.hold("k") {{ step.call; return 7 }} }},
+          ->(step) {{ locks.hold("k") {{ step.call; break 7 }} }},
+          ->(step) {{ locks.hold("k") {{ step.call; next 7 }} }},
+          ->(step) {{ catch(:out) {{ locks.hold("k") {{ step.call; throw :out, 7 }} }} }},
+          ->(step) {{ raise "earlier" rescue locks.hold("k") {{ step.call; return 7 }} }}
+        ]
+        ways.each {{ |way| p way.call(-> {{}}), (way.call(method(:lose)) rescue $!.class) }}
+        p((locks.hold("k") {{ lose; raise IndexError }} rescue $!.class))
+        p Thread.new {{ locks.hold("k") {{ lose; Thread.current.kill }} rescue "survived" }}.value"""
+    assert with_locks(holder, site.server.port, code) == ["7", "RedisLock::Lost"] * 5 + ["IndexError", "nil"]
+
+
+def test_an_invalid_address_shows_no_password(holder: Holder) -> None:
+    code = f"""
+        %w[redis://:secret^@127.0.0.1 http://:secret@127.0.0.1].each do |url|
+          RedisLock::Locks.new({client_class(holder)}, url: url).hold("k") {{}}
+        rescue StandardError => e
+          p e.class, [e.message, e.cause].join.include?("secret")
+        end"""
+    assert with_locks(holder, 0, code) == ["ArgumentError", "false"] * 2
+
+
 def test_a_forked_process_that_exits_releases_nothing(site: Site, holder: Holder) -> None:
     code = """
         locks.hold("k") do |hold|
@@ -124,7 +153,7 @@ def test_threads_of_the_work_get_their_own_replies(site: Site, holder: Holder) -
 
 
 def test_a_client_object_or_a_pool_gets_the_right_call(site: Site, holder: Holder) -> None:
-    client = "Redis" if holder.client == "redis-rb" else "RedisClient"
+    client = client_class(holder)
     code = f"""
         client = {client}.new(port: {site.server.port}, password: "secret")
         has_pools = Gem::Specification.find_all_by_name("connection_pool").any?
@@ -143,8 +172,7 @@ def test_a_client_object_or_a_pool_gets_the_right_call(site: Site, holder: Holde
 
 
 def test_a_proxy_of_the_class_works(site: Site, holder: Holder) -> None:
-    client = "Redis" if holder.client == "redis-rb" else "RedisClient"
     code = f"""
-        proxy = Class.new {{ def method_missing(name, **settings) = {client}.send(name, **settings) }}.new
+        proxy = Class.new {{ def method_missing(name, **settings) = {client_class(holder)}.send(name, **settings) }}.new
         RedisLock::Locks.new(proxy, port: {site.server.port}).hold("k") {{ puts "held" }}"""
     assert with_locks(holder, site.server.port, code) == ["held"]

@@ -1,19 +1,21 @@
-"""A reply that stalls for longer than the read timeout gives no wrong value, and spoils no later command."""
+"""A reply that is cut, or stalls for longer than the read timeout, gives no wrong value and spoils no later command."""
 
 import json
 import re
 import signal
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 from processes import Process
 from proxy import Link, Proxy
-from scene import SHORT_S, Holder, Settings, ask, holders
+from scene import LOSS_TIMEOUT_S, SHORT_S, Holder, Settings, ask, holders
 from servers import eventually
 from site_under_test import Site
+from tiers import TIER
 
 TIMEOUT_S = SHORT_S
 STALL_S = SHORT_S + 1
@@ -42,6 +44,7 @@ class SlowReplies(Proxy):
 
     def _read(self, link: Link, source: socket.socket) -> Iterator[bytes]:
         pattern = rb"(?:ACQUIRE\r\n\$\d+\r\n{b}(grant:[\d,]+)|(?:COMMIT|GUARD)\r\n\$\d+\r\n{b}(\w+:[\d,]+))\r\n"
+        pattern += rb"|FENCE\r\n\$\d+\r\n{b}(after-read:\d+)\r\n"
         for data in super()._read(link, source):
             names = [b"".join(groups).decode() for groups in re.findall(pattern, bytes(link.sent))]
             start = 0
@@ -54,11 +57,29 @@ class SlowReplies(Proxy):
             yield data[start:]
 
 
-def begin(site: Site, is_cluster: bool, pause_s: float) -> SlowReplies:
+class CutReplies(Proxy):
+    """Closes the connection inside the next reply to `command`, after `last_bytes`."""
+
+    def __init__(self, site: Site) -> None:
+        self.command = self.last_bytes = b""
+        super().__init__(site.server.port)
+        site.running.append(self)
+
+    def _read(self, link: Link, source: socket.socket) -> Iterator[bytes]:
+        for data in super()._read(link, source):
+            last_commands = re.findall(rb"LOCK\.(\w+)", bytes(link.sent))[-1:]
+            if source is link.server and last_commands == [self.command] and data.startswith(self.last_bytes):
+                self.command = b""
+                yield self.last_bytes
+                return
+            yield data
+
+
+def begin[P: Proxy](site: Site, is_cluster: bool, new_proxy: Callable[[Site], P]) -> P:
     if is_cluster:
         site.use("cluster-enabled yes").call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         eventually("the cluster works", lambda: "state:ok" in site.server.call("CLUSTER", "INFO"))
-    proxy = SlowReplies(site, pause_s)
+    proxy = new_proxy(site)
     if is_cluster:
         site.server.call("CONFIG", "SET", "cluster-announce-ip", "127.0.0.1", "cluster-announce-port", proxy.port)
     site.server.call("SET", "{b}a", VALUE)
@@ -117,7 +138,7 @@ each_topology = pytest.mark.parametrize(
 
 @each_topology
 def test_a_stall_at_each_byte(site: Site, holder: Holder, is_cluster: bool) -> None:
-    proxy = begin(site, is_cluster, STALL_S)
+    proxy = begin(site, is_cluster, partial(SlowReplies, pause_s=STALL_S))
     names = [f"{kind}:{cut}" for kind, reply in REPLIES.items() for cut in range(len(reply))]
 
     def count_deaths(share: list[str]) -> int:
@@ -138,9 +159,48 @@ def test_a_stall_at_each_byte(site: Site, holder: Holder, is_cluster: bool) -> N
     assert len(proxy.replies["grant:0"]) == len(REPLIES["grant"])
 
 
+@pytest.mark.parametrize("client", ["phpredis", "predis"])
+def test_a_stall_of_the_check_after_a_read_spoils_no_command(site: Site, client: str) -> None:
+    proxy = begin(site, False, partial(SlowReplies, pause_s=STALL_S))
+    alice = Holder("trixie", "php", client).start(site, proxy.port, Settings(timeout=TIMEOUT_S))
+    ask(alice, "lock {b}after-read:5", "held")
+    assert ask(alice, "guard GET {b}x", "").startswith(("error", "ok null"))
+    assert ask(alice, "guard GET {b}a", "ok") == f'"{VALUE}"'
+    assert list(proxy.replies) == ["after-read:5"]
+
+
+@each_topology
+def test_a_cut_reply_gives_no_wrong_value(site: Site, holder: Holder, is_cluster: bool) -> None:
+    if (holder.suite, holder.client, is_cluster) == ("bookworm", "phpredis", True) and TIER == "merge":
+        pytest.skip("RedisCluster 5 notices most cuts only at its read timeout")
+    proxy = begin(site, is_cluster, CutReplies)
+    alice = holder.start(site, proxy.port, Settings(timeout=LOSS_TIMEOUT_S, cluster=is_cluster))
+
+    def cut(line: str, last_bytes: bytes, *outcomes: str) -> None:
+        commands = {"lock": b"ACQUIRE", "guard": b"GUARD", "commit": b"COMMIT", "done": b"FENCE"}
+        proxy.command, proxy.last_bytes = commands[line.split()[0]], last_bytes
+        assert ask(alice, line, "").startswith(outcomes), (line, last_bytes)
+        assert not proxy.command
+
+    cut("lock b", b":", "error")
+    ask(alice, "lock b", "held")
+    cut("guard GET {b}a", b"$", "error")
+    cut("guard MGET {b}a {b}a", b"*", "error")
+    cut("guard EXISTS {b}a", b":", "error")
+    cut("guard EXISTS {b}a", b":1\r", "error", "ok 1")
+    cut("guard INCR {b}n", b":", "unconfirmed")
+    cut('commit [["INCR","{b}n"]]', b"*", "unconfirmed")
+    if (holder.client, is_cluster) != ("phpredis", True):  # Locks.php names this limit.
+        cut("guard STRLEN {b}a", b":1", "error")
+        cut('commit [["INCRBY","{b}m",1234]]', b"*1\r\n:123", "unconfirmed")
+        cut(f"commit {HALTING}", b"-HALTED at command 12,", "unconfirmed")
+    assert ask(alice, "guard GET {b}x", "ok") == "null"
+    cut("done", b":", "ok")
+
+
 @each_topology
 def test_a_steady_reply_can_take_longer_than_the_timeout(site: Site, holder: Holder, is_cluster: bool) -> None:
-    proxy = begin(site, is_cluster, TIMEOUT_S / 8)
+    proxy = begin(site, is_cluster, partial(SlowReplies, pause_s=TIMEOUT_S / 8))
     alice = holder.start(site, proxy.port, Settings(timeout=TIMEOUT_S, cluster=is_cluster))
     ask(alice, "lock {b}done:2,6,10,14,18,22,26,30,33,36", "held")
     if (holder.suite, holder.client, is_cluster) == ("bookworm", "phpredis", True):
@@ -153,7 +213,7 @@ def test_a_steady_reply_can_take_longer_than_the_timeout(site: Site, holder: Hol
 @pytest.mark.parametrize("holder", holders("php"), ids=str)
 @pytest.mark.parametrize("is_cluster", [False, True])
 def test_a_wait_works_although_its_process_pauses_too_long(site: Site, holder: Holder, is_cluster: bool) -> None:
-    port = begin(site, is_cluster, 0).port
+    port = begin(site, is_cluster, Site.add_proxy).port
     site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
     alice = holder.start(site, port, Settings(wait=40, timeout=TIMEOUT_S, session=True, cluster=is_cluster))
     alice.send("lock k")
