@@ -3,12 +3,14 @@
 use crate::read_between;
 
 /// Each file, and the marks before and after its list.
-const LISTS: [(&str, &str, &str); 5] = [
+const LISTS: [(&str, &str, &str); 7] = [
     ("clients/java/src/main/java/io/github/redislock/Reads.java", r#"""""#, r#"""""#),
     ("clients/node/src/reads.ts", "= `", "`"),
     ("clients/rust/src/reads.rs", r#"= ""#, r#"""#),
     ("clients/go/reads.go", "Fields(`", "`"),
     ("clients/python/src/redislock/_lock/_reads.py", r#"= """"#, r#"""""#),
+    ("examples/php/Locks.php", "<<<'READS'", "READS;"),
+    ("examples/ruby/redis_lock.rb", "READS = %w[", "]"),
 ];
 
 /// Returns the words of a source file between two marks.
