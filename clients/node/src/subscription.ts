@@ -1,11 +1,10 @@
-import slotOf from 'cluster-key-slot';
 import type { Connection } from './connection';
 import { textOf } from './errors';
 import { type Listeners, NEXT_ENDING } from './listeners';
 import { uniqueName } from './owner';
+import { tagOf } from './slots';
 import { inBackground, now, Silence, Timer } from './time';
 
-const SLOTS = 16384;
 const RESUBSCRIBE_PAUSE_MS = 25;
 /** A new subscription wakes all listeners. Without one after this time, they are woken anyway: the master may have gone. */
 const GAP_MS = 250;
@@ -14,21 +13,6 @@ const SPARE_CHANNELS = 256;
 
 /** The key of the plain channel, which has no slot. */
 const PLAIN = undefined;
-
-/** For each slot, the lowest number up to `lastTag` that hashes to it, or 0. Only a cluster needs this table. */
-let tags: Uint32Array | undefined;
-let lastTag = 0;
-
-/** Finds a number whose digits hash to this slot. Not every key can be a hash tag. */
-function tagOf(slot: number): number {
-  tags ??= new Uint32Array(SLOTS);
-  while (!tags[slot]) {
-    lastTag++;
-    const itsSlot = slotOf(String(lastTag));
-    if (!tags[itsSlot]) tags[itsSlot] = lastTag;
-  }
-  return tags[slot];
-}
 
 const isForbidden = (error: unknown): boolean => /^(NOPERM|ERR unknown command) /.test(textOf(error));
 
