@@ -19,16 +19,16 @@ export interface Owner {
   readonly name: string;
   /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
   readonly keys: Set<string>;
-  /** Whether a commit is unconfirmed or halted, and no guard or commit has worked since. */
+  /** Whether a write is unconfirmed or halted, and no guard or commit has worked since. */
   isUnsettled: boolean;
-  /** The commits that were sent, and have no outcome yet. */
-  commits: number;
+  /** The writes that were sent, and have no outcome yet. */
+  writes: number;
 }
 
 /** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
 export function ownerFor(keys: readonly string[], name: string, enclosing: Owner | undefined): Owner {
   const canShare = enclosing && !keys.some((key) => enclosing.keys.has(key));
-  const owner = canShare ? enclosing : { name: uniqueName(name), keys: new Set<string>(), isUnsettled: false, commits: 0 };
+  const owner = canShare ? enclosing : { name: uniqueName(name), keys: new Set<string>(), isUnsettled: false, writes: 0 };
   for (const key of keys) owner.keys.add(key);
   return owner;
 }

@@ -1,8 +1,8 @@
-import { hasCode } from './errors';
+import { hasCode, textOf } from './errors';
 
 /**
- * The first words of the errors with which a server refuses a commit.
- * Any other error can follow a commit that has run. Even ERR proves nothing, because proxies send it for a lost reply.
+ * The first words of the errors with which a server refuses a write.
+ * Any other error can follow a write that has run. Even ERR proves nothing, because proxies send it for a lost reply.
  */
 const REFUSALS = `
   ASK, BUSY, CROSSSLOT, DENIED, LOADING, MASTERDOWN, MISCONF, MOVED, NOAUTH, NOPERM, NOREPLICAS, OOM, QUARANTINE,
@@ -13,4 +13,9 @@ const REFUSALS = `
 
 export function provesNotRun(error: unknown): boolean {
   return REFUSALS.some((start) => hasCode(error, start.trim()));
+}
+
+/** Whether a data command itself can reply with this error. */
+export function isErrorOfCommand(error: unknown): boolean {
+  return /^(ERR(?! internal error)|WRONGTYPE|BUSYKEY|BUSYGROUP|NOGROUP|INVALIDOBJ) /.test(textOf(error));
 }

@@ -48,15 +48,15 @@ suite('commits', {
     assert.equal(await redis.get('n'), '2');
   },
 
-  async 'an abort stops the next commit of a hold, but hides no outcome'(scene) {
+  async 'an abort stops the next write of a hold, but hides no outcome'(scene) {
     const { locks, redis } = await scene.simple();
     const caller = new AbortController();
     const hold = await locks.acquire('k', { signal: caller.signal });
-    const begun = hold.commit([['INCR', 'n']]);
+    const begun = Promise.all([hold.guard('INCR', 'n'), hold.commit([['INCR', 'n']])]);
     caller.abort(new RangeError('enough'));
-    assert.deepEqual(await begun, [1]);
+    assert.deepEqual(await begun, [1, [2]]);
     await assert.rejects(hold.commit([['INCR', 'n']]), RangeError);
-    assert.equal(await redis.get('n'), '1');
+    assert.equal(await redis.get('n'), '2');
   },
 
   async 'bad commands run nothing'(scene) {
@@ -95,6 +95,17 @@ suite('commits', {
     });
     await Promise.all(calls);
     assert.deepEqual(await redis.lrange('list', 0, -1), numbers(100));
+  },
+
+  async 'guards keep their order across the keys of one lock'(scene) {
+    const { locks, redis } = await scene.simple();
+    const { token } = await locks.acquire(['a', 'b']);
+    const push = (key: string, value: string) => locks.guard(key, token, 'RPUSH', 'list', value);
+    await push('a', 'first');
+    // So many guards are a backlog, which a command of another lock would pass on a second connection.
+    const calls = numbers(100).map((number) => push(Number(number) % 20 < 10 ? 'a' : 'b', number));
+    await Promise.all(calls);
+    assert.deepEqual(await redis.lrange('list', 1, -1), numbers(100));
   },
 
   async 'a guard whose token is a string comes before the release'(scene) {
