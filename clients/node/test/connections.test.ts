@@ -4,7 +4,7 @@ import { type AddressInfo, createConnection, createServer, type Socket } from 'n
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster, Redis } from 'ioredis';
-import { createClient, createCluster, createMultiDbClient, createSentinel } from 'redis';
+import { createClient, createCluster, createSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { connect, host, ignore } from './clients';
 import { aborted, eventually, LONG, type Scene, type Server, suite, times } from './scene';
@@ -174,12 +174,6 @@ suite('node-redis', {
       await times(2, () => locks.using('k', () => sleep(100)));
     }
     await eventually('only the client stays subscribed', () => subscribers === 1);
-  },
-
-  async 'a client of several databases is refused'(scene) {
-    const { port } = await scene.server();
-    const { client } = createMultiDbClient({ databases: [{ options: { socket: { host, port } } }] });
-    assert.throws(() => new Locks(client), /createMultiDbClient/);
   },
 
   async 'nodeAddressMap applies to a new master of a cluster'(scene) {

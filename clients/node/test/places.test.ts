@@ -1,12 +1,12 @@
 // Each way in which a program can change the address, the database or the keys of its client. The package's commands
-// must go where the program's own go, or the program must get a warning. A decoy waits at the unchanged address.
+// must go where the program's own go, or its locks must be refused. A decoy waits at the unchanged address.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
-import { createClientPool, createMultiDbClientPool, createMultiDbSentinel } from 'redis';
+import { createClientPool, createMultiDbClient, createMultiDbClientPool, createMultiDbCluster, createMultiDbSentinel } from 'redis';
 import { Locks } from 'redis-lock-client';
 import { host, ignore, type Library } from './clients';
 import { eventually, LONG, type Program, type Scene, type Server, suite } from './scene';
@@ -17,7 +17,7 @@ const CLUSTER = ['cluster-enabled yes', 'cluster-port {port2}', `cluster-announc
 const PATIENT_SLOTS = `slotsRefreshTimeout: ${LONG}`;
 const IMPORTS = {
   'ioredis': `import { AbstractConnector, Cluster, Command, Redis, SentinelConnector } from 'ioredis';`,
-  'node-redis': `import { createClient, createCluster, createMultiDbCluster, createSentinel } from 'redis';`,
+  'node-redis': `import { createClient, createCluster, createSentinel } from 'redis';`,
 };
 
 const at = ({ port }: { port: number }) => `{ host: '${host}', port: ${port} }`;
@@ -102,27 +102,22 @@ async function follows(scene: Scene, client: string, { real, decoy, db, prefix =
   if (decoy) assert.doesNotMatch(await decoy.redis.info('commandstats'), /cmdstat_lock/);
 }
 
-/** Checks that `change` causes one warning, however many locks follow, and that the locks stay in their place. */
-async function warns(scene: Scene, server: Server, client: string, change: string, warning: RegExp, prefix = ''): Promise<void> {
+const REFUSAL = /^LockError: your client does not see the lock .?\{k\}, so it uses another server, database or key name/;
+
+/** Checks that each lock is refused and released after `change`, also in a burst. */
+async function refuses(scene: Scene, { redis }: Server, client: string, change = ''): Promise<void> {
   const program = run(scene, client, `
+    await client.ping();
     ${change};
-    for (const each of [locks, new Locks(client)]) await each.using('{k}', (_, token) => each.guard('{k}', token, 'INCR', '{k}n'));`);
+    const lock = (options) => locks.using('{k}', options, () => console.log('the work has run')).catch(String);
+    const errors = await Promise.all([lock({ shared: true }), lock({ shared: true })]);
+    for (let turn = 0; turn < 5; turn++) errors.push(await lock({ atLeast: ${LONG} }));
+    console.log(errors.join('\\n'));`);
   assert.equal(await program.ended, 0, program.output);
-  assert.equal(program.output.match(/RedisLockWarning/g)?.length, 1, program.output);
-  assert.match(program.output, warning);
-  assert.equal(await server.redis.get(`${prefix}{k}n`), '2');
+  for (const line of program.output.trim().split('\n')) assert.match(line, REFUSAL);
+  assert.deepEqual(await redis.keys('*'), []);
 }
 
-/** Checks a limit that the README states: the program's own write and a guarded one end up in different places. */
-async function differs(scene: Scene, server: Server, client: string, keyspace: RegExp): Promise<void> {
-  const program = run(scene, client, `
-    await client.set('n', '1');
-    await locks.using('k', (_, token) => locks.guard('k', token, 'SET', 'n', 2));`);
-  assert.equal(await program.ended, 0, program.output);
-  assert.match(await server.redis.info('keyspace'), keyspace);
-}
-
-const IN_TWO_DATABASES = /db0:keys=1.*db3:keys=1/s;
 const choose = (scene: Scene, clients: Record<Library, string>) => clients[scene.library];
 
 suite('the place of the commands', {
@@ -229,17 +224,12 @@ suite('the place of the commands', {
     assert.doesNotMatch(late, /LOCK\./);
   },
 
-  async 'a keyPrefix that is no text gives a warning'(scene) {
-    const server = await scene.server();
-    const keyPrefix = 'keyPrefix: Buffer.from([0xff])';
-    const client = choose(scene, { 'ioredis': `new Redis({ ...${at(server)}, ${keyPrefix} })`, 'node-redis': `createClient({ socket: ${at(server)}, ${keyPrefix} })` });
-    await warns(scene, server, client, '', /keyPrefix is not valid UTF-8/, '\ufffd');
-  },
-
-  async 'a later keyPrefix gives a warning'(scene) {
-    const server = await scene.server();
-    const client = choose(scene, { 'ioredis': `new Redis(${at(server)})`, 'node-redis': `createClient({ socket: ${at(server)} })` });
-    await warns(scene, server, client, `client.options.keyPrefix = 'app:'`, /keyPrefix has changed/);
+  async 'a cluster whose client renames keys is refused'(scene) {
+    const node = await cluster(scene);
+    await refuses(scene, node, choose(scene, {
+      'ioredis': `new Cluster([${at(node)}], { ${PATIENT_SLOTS} })`,
+      'node-redis': `createCluster({ rootNodes: [{ socket: ${at(node)} }] })`,
+    }), `const { set } = client; client.set = (key, ...rest) => set.call(client, 'app:' + key, ...rest)`);
   },
 
   async 'with keyPrefix, a command with unknown keys is not sent'(scene) {
@@ -249,12 +239,13 @@ suite('the place of the commands', {
     assert.doesNotMatch(await redis.info('commandstats'), /lock\.commit/);
   },
 
-  async 'a SELECT before new Locks is not seen'(scene) {
+  async 'a SELECT is refused, also with Sentinel'(scene) {
     const server = await scene.server();
-    await differs(scene, server, choose(scene, {
-      'ioredis': `new Redis(${at(server)}); await client.select(3)`,
-      'node-redis': `createClient({ socket: ${at(server)} }); client.once('ready', () => client.select(3))`,
-    }), IN_TWO_DATABASES);
+    const nodes = `[${at(await sentinelOf(scene, server))}]`;
+    await refuses(scene, server, choose(scene, {
+      'ioredis': `new Redis({ name: 'main', sentinels: ${nodes} })`,
+      'node-redis': `createSentinel({ name: 'main', sentinelRootNodes: ${nodes} })`,
+    }), choose(scene, { 'ioredis': 'await client.select(3)', 'node-redis': `await client.sendCommand(false, ['SELECT', '3'])` }));
   },
 });
 
@@ -309,18 +300,15 @@ suite('the place of the commands with ioredis', {
     })`, { real });
   },
 
-  async 'a SELECT after new Locks gives a warning, unless the program has taken it back'(scene) {
+  async 'a later keyPrefix is refused'(scene) {
     const server = await scene.server();
-    const client = `new Redis(${at(server)})`;
-    await warns(scene, server, client, 'await client.select(3)', /selected database 3, but .* database 0/);
-    const program = run(scene, client, `await client.select(3); await client.select(0); await locks.using('k', () => {});`);
-    assert.deepEqual([await program.ended, program.output], [0, '']);
+    await refuses(scene, server, `new Redis(${at(server)})`, `client.options.keyPrefix = 'app:'`);
   },
 
-  async 'an argument transformer is not seen'(scene) {
+  async 'an argument transformer is refused'(scene) {
     const server = await scene.server();
     const transform = `Command.setArgumentTransformer('set', ([key, ...rest]) => ['app:' + key, ...rest])`;
-    await differs(scene, server, `new Redis(${at(server)}); ${transform}`, /db0:keys=2/);
+    await refuses(scene, server, `new Redis(${at(server)})`, transform);
   },
 }, ['ioredis']);
 
@@ -334,22 +322,23 @@ suite('the place of the commands with node-redis', {
     await follows(scene, client, { real, decoy, atExit: /stay until their leases expire/ });
   },
 
-  async 'a database is not seen if the URL names database 0'(scene) {
+  async 'a keyPrefix that is no text is refused'(scene) {
     const server = await scene.server();
-    await differs(scene, server, `createClient({ url: ${urlOf(server, '/0')}, database: 3 })`, IN_TWO_DATABASES);
+    await refuses(scene, server, `createClient({ socket: ${at(server)}, keyPrefix: Buffer.from([0xff]) })`);
   },
 
-  async 'a client of several clusters gives a warning'(scene) {
-    const node = await cluster(scene);
-    const client = `createMultiDbCluster({ databases: [{ options: { rootNodes: [{ socket: ${at(node)} }] } }] }).client`;
-    await warns(scene, node, client, '', /two holders/);
+  async 'a database is refused if the URL names database 0'(scene) {
+    const server = await scene.server();
+    await refuses(scene, server, `createClient({ url: ${urlOf(server, '/0')}, database: 3 })`);
   },
 
-  async 'pools, and a client of several groups of sentinels, are refused'(scene) {
+  async 'pools and multi-database clients are refused'(scene) {
     const socket = { host, port: (await scene.server()).port };
     assert.throws(() => new Locks(createClientPool({ socket }) as never), /not an array, a pool/);
-    const pools = createMultiDbClientPool({ databases: [{ options: { socket } }] });
-    const groups = createMultiDbSentinel({ databases: [{ options: { name: 'main', sentinelRootNodes: [socket] } }] });
-    for (const client of [pools.client as never, groups.client as never]) assert.throws(() => new Locks(client), /the client of one database/);
+    const expectRefusal = ({ client }: { client: unknown }) => assert.throws(() => new Locks(client as never), /two holders: pass a client/);
+    expectRefusal(createMultiDbClient({ databases: [{ options: { socket } }] }));
+    expectRefusal(createMultiDbClientPool({ databases: [{ options: { socket } }] }));
+    expectRefusal(createMultiDbCluster({ databases: [{ options: { rootNodes: [{ socket }] } }] }));
+    expectRefusal(createMultiDbSentinel({ databases: [{ options: { name: 'main', sentinelRootNodes: [socket] } }] }));
   },
 }, ['node-redis']);

@@ -24,9 +24,11 @@ export function driverOf(client: RedisClient): Driver {
 function newDriver(client: RedisClient): Driver {
   if (typeof client?.duplicate === 'function') {
     if ('status' in client && 'isCluster' in client) return ioredisDriver(client as unknown as IoRedis);
-    // Such a client hands out no connections, unless its databases are clusters.
-    if ('_mgr' in client && !('nodeByAddress' in client)) {
-      throw new TypeError('Locks needs the client of one database, and not one from createMultiDbClient');
+    if ('_mgr' in client) {
+      throw new TypeError(
+        'a multi-database client switches between independent servers, so a lock could get two holders: ' +
+          'pass a client from createClient, createCluster or createSentinel',
+      );
     }
     if ('isOpen' in client && 'destroy' in client) return nodeRedisDriver(client as unknown as NodeRedis);
     const isOlderVersion = 'status' in client || 'isOpen' in client;
