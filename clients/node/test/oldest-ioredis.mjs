@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import { Redis } from 'ioredis';
 import { Locks, LostError } from 'redis-lock-client';
 
@@ -20,6 +21,14 @@ await assert.rejects(locks.using('hits:lock', async (signal) => {
   await redis.del('hits:lock');
   await sleep(60_000, null, { signal });
 }), LostError);
+
+// ioredis 5 attaches the arguments of AUTH to its error.
+await redis.call('ACL', 'SETUSER', 'default', 'off');
+const stranger = new Redis(`redis://nobody:hunter2@127.0.0.1:${process.env.PORT}`, { lazyConnect: true });
+const refusal = await new Locks(stranger).acquire('k').catch((error) => error);
+assert.match(refusal.message, /WRONGPASS/);
+assert.doesNotMatch(inspect(refusal, { depth: null }), /hunter2/);
+await redis.call('ACL', 'SETUSER', 'default', 'on');
 
 // ioredis 5 emits no event if it is closed while it waits to reconnect.
 await redis.call('LOCK.ACQUIRE', 'outage', 'other', 600_000);
