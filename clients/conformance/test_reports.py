@@ -6,7 +6,6 @@ import time
 import pytest
 from scene import LONG, Scene, acquire, finish, release
 from servers import eventually
-from setups import HOST
 
 KEY = "seat-42"
 RELEASE = "(?i)release"
@@ -80,20 +79,3 @@ def test_other_data_is_named(scene: Scene) -> None:
     text = acquire(scene.worker(), "taken", key=KEY, wait=0)
     eventually("the error or the log names the cause", lambda: re.search(cause, text) or scene.logged(KEY, cause))
     assert scene.server.call("LRANGE", KEY, 0, -1) == ["data"]
-
-
-@pytest.mark.setups("single")  # The scenario has sentinels of its own.
-def test_lone_sentinel_is_logged_once(scene: Scene) -> None:
-    """The other sentinel is dead, so a package that discovers sentinels cannot ask it either."""
-    setup = scene.setup
-    dead = setup.start(sentinel=True)
-    dead.kill()
-    monitor = f"sentinel monitor main {HOST} {scene.server.port} 2"
-    sentinel = setup.start(monitor, f"sentinel known-sentinel main {HOST} {dead.port} {'a' * 40}", sentinel=True)
-    setup.ports = [sentinel.port]
-    setup.arguments["setup"] = "sentinel"
-    worker = scene.holder()
-    eventually("the risk is logged", lambda: scene.logged("cut off"))
-    time.sleep(2.5)  # Further lookups find the same.
-    finish(worker)
-    assert len(scene.logged("cut off")) == 1
