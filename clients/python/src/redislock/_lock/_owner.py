@@ -43,12 +43,12 @@ class Owner:
     Two requests of one owner for one key would share a hold, and CANCEL bars an owner from a key.
     """
 
-    is_unsettled = False  # a commit is unconfirmed or halted, and no guard or commit has worked since
+    is_unsettled = False  # a write is unconfirmed or halted, and no guard or commit has worked since
 
     def __init__(self, name: bytes, keys: Sequence[bytes]) -> None:
         self.name = name
         self.listeners: set[Listener] = set()
-        self.commits: dict[Call, Listener] = {}  # those that are under way, with their requests
+        self.writes: dict[Call, Listener] = {}  # those that are under way, with their requests
         # Maps each reserved key to the `keys` object of the request that has reserved it. Two requests can have equal
         # keys, so `reserve` and `free` compare these objects with `is`.
         self._keys = dict.fromkeys(keys, keys)

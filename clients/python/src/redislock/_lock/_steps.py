@@ -108,9 +108,9 @@ def release(request: Request, error: BaseException | None = None) -> Steps[None]
 
 
 def loss_at_end(request: Request) -> LockError:
-    """Returns the error for the end of a lost hold. LockLost would hide that a commit may have run."""
-    if request.has_unsettled_commit:
-        return Unconfirmed(f"a commit may have run, and {lost(request)}")
+    """Returns the error for the end of a lost hold. LockLost would hide that a write may have run."""
+    if request.has_unsettled_write:
+        return Unconfirmed(f"a write may have run, and {lost(request)}")
     return lost(request)
 
 
@@ -124,15 +124,15 @@ def _release_wait(request: Request) -> float:
 
 
 def _loss_replaces(request: Request, error: BaseException | None) -> bool:
-    """An exit, a cancellation or the error of a commit must reach its handler, and one LockLost is enough."""
+    """An exit, a cancellation or the error of a write must reach its handler, and one LockLost is enough."""
     if isinstance(error, LockLost):
-        return request.has_unsettled_commit
-    return error is None or (isinstance(error, Exception) and not _is_of_commit(error))
+        return request.has_unsettled_write
+    return error is None or (isinstance(error, Exception) and not _is_of_write(error))
 
 
-def _is_of_commit(error: BaseException) -> bool:
+def _is_of_write(error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
-        return any(map(_is_of_commit, error.exceptions))
+        return any(map(_is_of_write, error.exceptions))
     return isinstance(error, Unconfirmed | Halted)
 
 
