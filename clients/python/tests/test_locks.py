@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import redis.asyncio
-from conftest import LONG
+from conftest import LONG, Run
 from servers import Server, eventually
 from setups import HOST, Single
 
@@ -81,6 +81,30 @@ async def test_nested_locks(locks: Any) -> None:
         assert await token_of(locks, "taken", wait=5)
         later = asyncio.create_task(token_of(locks, "outer"))
     assert await later
+
+
+@pytest.mark.parametrize("inherits", [False, True])
+def test_locks_of_other_threads(run: Run, monkeypatch: pytest.MonkeyPatch, inherits: bool) -> None:
+    """Free-threaded Python gives each new thread its starter's context, also the thread of a pool."""
+    monkeypatch.setenv("PYTHON_THREAD_INHERIT_CONTEXT", str(int(inherits)))
+    process = run("""
+        import concurrent.futures, contextvars
+        def job():
+            try:
+                locks.acquire("k", wait=0)
+            except redislock.LockError as error:
+                return type(error).__name__
+
+        async def in_loop():
+            with locks.lock("k"):
+                return await asyncio.to_thread(job)
+
+        with locks.lock("k"), concurrent.futures.ThreadPoolExecutor(1) as pool:
+            seen = job(), pool.submit(job).result(), pool.submit(contextvars.copy_context().run, job).result()
+        print(*seen, asyncio.run(in_loop()))
+        """)
+    with_copy = "LockTaken" if inherits else "NestedLock"
+    assert process.read() == f"NestedLock LockTaken {with_copy} NestedLock"
 
 
 async def test_blocked_loop_hides_no_loss(server: Server) -> None:

@@ -1,5 +1,6 @@
 """Threads that get along with signals, and with gevent."""
 
+import asyncio
 import signal
 import sys
 import threading
@@ -27,6 +28,14 @@ def runs_handlers() -> bool:
 
 def expects_alarm() -> bool:
     return runs_handlers() and hasattr(signal, "getitimer") and signal.getitimer(signal.ITIMER_REAL)[0] > 0
+
+
+def is_in_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 def unpatched(module: str, name: str) -> Any:

@@ -35,6 +35,7 @@ class Listeners:
 
     def leave(self, listener: Listener) -> None:
         owner = listener.owner
+        owner.dismiss(listener.keys)
         owner.listeners.discard(listener)
         if not owner.listeners:
             self.owners.pop(owner.name, None)

@@ -2,15 +2,12 @@
 
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Protocol
 
 from .._net._call import Call
 from .._net._client import Address
-
-# A message names only the owner, so all its requests ask the server again. The limit keeps that cost linear.
-MAX_LOCKS_OF_OWNER = 32
 
 
 def unique_name(name: str) -> bytes:
@@ -29,6 +26,7 @@ class Listener(Protocol):
     """A request that waits or holds."""
 
     owner: Owner
+    keys: Sequence[bytes]
     address: Address | None  # the master that has replied last
     channel: bytes  # the channel that this master knows
     is_refused: bool  # it pauses after an error reply
@@ -49,20 +47,27 @@ class Owner:
         self.name = name
         self.listeners: set[Listener] = set()
         self.writes: dict[Call, Listener] = {}  # those that are under way, with their requests
-        # Maps each reserved key to the `keys` object of the request that has reserved it. Two requests can have equal
-        # keys, so `reserve` and `free` compare these objects with `is`.
-        self._keys = dict.fromkeys(keys, keys)
+        # Two requests can have equal keys, so the identity of its `keys` object stands for a request.
+        self._keys = dict.fromkeys(keys, keys)  # each reserved key, with its request
+        self._requests = {id(keys): keys}  # those that wait or hold, in the order of their arrival
 
-    def reserve(self, keys: Sequence[bytes]) -> bool:
-        """Reserves all of the keys or none."""
-        if len(self.listeners) >= MAX_LOCKS_OF_OWNER:
-            return False
-        for key in keys:
-            reserved_by = self._keys.setdefault(key, keys)  # It is atomic, so only one request gets the key.
-            if reserved_by is not keys:
-                self.free(keys)
-                return False
-        return True
+    def admit(self, keys: Sequence[bytes], enclosing: Iterable[Listener]) -> bool:
+        """Adds a nested request, and reserves its keys. Returns False if it needs an owner of its own.
+
+        The server assumes that an owner releases nothing while it waits. So parallel requests of one owner would get
+        false deadlocks.
+        """
+        outer = {id(request.keys) for request in enclosing}
+        self._requests[id(keys)] = keys  # This comes first, so that the later of two threads sees the earlier one.
+        has_sibling = next(request for request in self._requests.copy() if request not in outer) != id(keys)
+        if not has_sibling and all(self._keys.setdefault(key, keys) is keys for key in keys):
+            return True
+        self.free(keys)
+        self.dismiss(keys)
+        return False
+
+    def dismiss(self, keys: Sequence[bytes]) -> None:
+        self._requests.pop(id(keys), None)
 
     def free(self, keys: Sequence[bytes]) -> None:
         """Makes reserved keys available again. The server must know nothing of this owner for them."""
