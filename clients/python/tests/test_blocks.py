@@ -51,7 +51,10 @@ def hand_over(server: Server, listeners: int = 1) -> str:
 
 
 def await_no_connections(server: Server) -> None:
-    eventually("the connections end", lambda: len(server.client.client_list()) == 1)
+    def commands() -> list[str]:
+        return [client["cmd"] for client in server.client.client_list() if client["cmd"] != "set"]  # of the probe
+
+    eventually("the package's connections end", lambda: commands() == ["client|list"])
 
 
 @LIBRARIES

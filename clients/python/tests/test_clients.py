@@ -193,7 +193,7 @@ def test_background_work_has_no_context(server: Server, monkeypatch: pytest.Monk
 def test_unused_client_leaves_nothing(run: Run, server: Server) -> None:
     run("""
         locks.acquire("k").release()
-        del locks
+        del locks, client
         while threading.active_count() > 1:
             time.sleep(0.05)
         import gc; gc.collect(); print("idle"); input()

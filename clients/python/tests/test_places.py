@@ -1,4 +1,4 @@
-"""A program can change its client's address, database and keys. The locks follow, or there is a warning.
+"""A program can change its client's address, database and keys. The locks follow, or test_probe.py has their refusal.
 
 test_clients.py has Unix sockets, and a class of connections that changes its settings.
 """
@@ -20,18 +20,12 @@ from proxy import Proxy
 from servers import PATIENCE_S, Server, eventually
 from setups import HOST, Sentinel, Single
 
-from redislock import AsyncLocks, Lock, LockError, Locks
-from redislock._net import _detours
+from redislock import AsyncLocks, Lock, Locks
 
 LIBRARIES: list[Any] = [redis, redis.asyncio, valkey, valkey.asyncio]
 ALIAS = "localhost"  # another name of HOST
 Address = tuple[str, int]
 needs_redis_7 = pytest.mark.skipif(redis.VERSION < (7,), reason="redis-py 6 lacks this feature")
-
-
-@pytest.fixture(autouse=True)
-def no_earlier_warning() -> None:
-    _detours._warn_once.cache_clear()
 
 
 def name_of(library: Any) -> str:
@@ -72,10 +66,6 @@ def sentinel_of(setup: Single, master: Server) -> Server:
 
 def calls(server: Server, command: str) -> int:
     return int(server.client.info("commandstats").get(f"cmdstat_{command}", {}).get("calls", 0))
-
-
-def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [record.getMessage() for record in caplog.records if record.name == "redislock"]
 
 
 async def disconnect(client: Any) -> None:
@@ -188,16 +178,15 @@ def by_encoding(library: Any, server: Server, decoy: Server) -> Any:
     "way",
     [by_option, by_url, by_connect_function, by_dialer, by_changed_settings, by_pool_that_only_counts, by_encoding],
 )
-async def test_one_server(way: Callable[..., Any], setup: Single, caplog: pytest.LogCaptureFixture) -> None:
+async def test_one_server(way: Callable[..., Any], setup: Single) -> None:
     decoy = setup.start()
     for library in LIBRARIES:
         await follow(way(library, setup.server, decoy), setup.server, "é")
     assert not calls(decoy, "lock.acquire")
-    assert not warnings(caplog)
 
 
 @pytest.mark.parametrize("part", ["host", "port", "both", "port as text"])
-async def test_discover_master(part: str, setup: Single, caplog: pytest.LogCaptureFixture) -> None:
+async def test_discover_master(part: str, setup: Single) -> None:
     port = setup.server.port
     announced = setup.server if part == "host" else setup.start()
     sentinel = sentinel_of(setup, announced)
@@ -205,7 +194,6 @@ async def test_discover_master(part: str, setup: Single, caplog: pytest.LogCaptu
     real = {(HOST, announced.port): (host, str(port) if part == "port as text" else port)}
     for library in LIBRARIES:
         assert await follow(mapped(library, sentinel, real.__getitem__), setup.server) == (host, port)
-    assert not warnings(caplog)
 
 
 async def test_force_master_ip_with_a_database(setup: Single) -> None:
@@ -331,66 +319,24 @@ async def test_a_cluster_that_maps_addresses(setup: Single, monkeypatch: pytest.
     assert not calls(decoy, "lock.acquire")
 
 
-async def test_a_pool_that_maps_the_master(setup: Single, caplog: pytest.LogCaptureFixture) -> None:
-    """Only the libraries for asyncio call the override."""
-    other = setup.start()
-    sentinel = sentinel_of(setup, setup.server)
-    for library in LIBRARIES:
-        _detours._warn_once.cache_clear()
-        caplog.clear()
-        base = library.SentinelConnectionPool
-        methods = {"get_master_address": changed(library, base.get_master_address, lambda _: (HOST, other.port))}
-        manager = library.Sentinel([(HOST, sentinel.port)])
-        client = manager.master_for("main", connection_pool_class=type("Mapped", (base,), methods))
-        is_mapped = (await result(client.info("server")))["tcp_port"] == other.port
-        await disconnect(client)
-        assert is_mapped == is_async(library)
-        for _ in range(2):
-            with closing(Locks(client)) as locks, locks.lock("k"):
-                assert setup.server.call("EXISTS", "k")
-        assert ["get_master_address" in text for text in warnings(caplog)] == [True] * is_mapped
-
-
 @pytest.mark.parametrize("library", LIBRARIES)
-@pytest.mark.parametrize("method", ["make_connection", "get_connection"])
-def test_a_pool_that_knows_the_address(library: Any, method: str, caplog: pytest.LogCaptureFixture) -> None:
-    """It takes no lock, which would go to the default port."""
-    own = type("Own", (library.ConnectionPool,), {method: lambda _: None})
-    Locks(kind(library)(connection_pool=library.ConnectionPool()))
-    Locks(kind(library)(connection_pool=own(connection_class=type("Dialer", (library.Connection,), {}))))
-    assert not warnings(caplog)
-    Locks(kind(library)(connection_pool=own()))
-    assert ["give the pool a host" in text for text in warnings(caplog)] == [True]
+def test_the_locks_keep_the_place_of_the_first_one(library: Any, setup: Single) -> None:
+    client = kind(library)(host=HOST, port=setup.server.port, db=2)
+    settings = client.connection_pool.connection_kwargs
+    with closing(Locks(client, wait=PATIENCE_S)) as locks:
+        settings["db"] = 0
+        locks.acquire("first").release()
+        settings.update(port=setup.start().port, db=3)
+        setup.server.call("CLIENT", "KILL", "TYPE", "normal")
+        with locks.lock("k"):
+            assert setup.server.call("EXISTS", "k")
 
 
-@pytest.mark.parametrize("change", ["pool", "host", "port", "db"])
-def test_a_client_that_moves(change: str, setup: Single, caplog: pytest.LogCaptureFixture) -> None:
-    port = setup.server.port
-    new = {"host": ALIAS, "port": setup.proxy().port, "db": 3}
-    for library in LIBRARIES:
-        _detours._warn_once.cache_clear()
-        caplog.clear()
-        client = kind(library)(host=HOST, port=port)
-        with closing(Locks(client)) as locks:
-            client.connection_pool.connection_kwargs["db"] = 2  # The first connection follows.
-            locks.acquire("k").release()
-            client.connection_pool = library.ConnectionPool.from_url(f"redis://{HOST}:{port}/2")
-            locks.acquire("k").release()
-            assert not warnings(caplog)
-            if change == "pool":
-                client.connection_pool = library.ConnectionPool(host=HOST, port=port)
-            else:
-                client.connection_pool.connection_kwargs[change] = new[change]
-            for _ in range(2):
-                locks.acquire("k").release()
-        assert ["old address or database" in text for text in warnings(caplog)] == [True]
-
-
-def test_a_lock_does_not_use_a_lazy_proxy(server: Server) -> None:
+def test_a_lock_needs_no_context_of_a_lazy_proxy(server: Server) -> None:
     class Lazy:
         def __getattribute__(self, name: str) -> Any:
             if not context:
-                pytest.fail("Flask would fail here, or build another client.")
+                raise RuntimeError("Working outside of application context.")
             return getattr(context[0], name)
 
     context = [server.client]
@@ -418,7 +364,7 @@ def test_a_lock_needs_no_pool_of_the_client(server: Server) -> None:
 
 
 @needs_redis_7
-def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFixture, monkeypatch: Any) -> None:
+def test_a_maintenance_notification(server: Server, monkeypatch: Any) -> None:
     """Only Redis Enterprise sends MOVING, so the test calls the library's handler."""
 
     class Noted(redis.Connection):
@@ -444,7 +390,6 @@ def test_a_maintenance_notification(server: Server, caplog: pytest.LogCaptureFix
             server.call("CLIENT", "KILL", "TYPE", "normal")
             locks.acquire("k").release()
             assert host in hosts
-    assert not warnings(caplog)
 
 
 @needs_redis_7
@@ -453,25 +398,5 @@ def test_a_client_of_several_databases_is_refused(library: str, monkeypatch: pyt
     monkeypatch.setitem(sys.modules, "pybreaker", MagicMock(CircuitBreakerListener=object))  # an optional dependency
     client = object.__new__(importlib.import_module(f"{library}.multidb.client").MultiDBClient)
     for make in Locks, AsyncLocks, lambda it: Lock(it, "k"):
-        with pytest.raises(TypeError, match="not MultiDBClient"):
+        with pytest.raises(TypeError, match="two holders: pass a client of one server"):
             make(client)
-
-
-@pytest.mark.parametrize("library", [redis, valkey])
-@pytest.mark.parametrize("way", ["select", "prefix"])
-def test_only_the_drop_in_sees_the_commands_of_the_client(library: Any, way: str, server: Server) -> None:
-    """The README states this limit. The library keeps no trace of SELECT, and a prefix looks like a tracer."""
-
-    class Prefixed(kind(library)):  # type: ignore[misc]
-        def execute_command(self, command: str, *words: Any, **options: Any) -> Any:
-            return super().execute_command(command, f"app:{words[0]}", *words[1:], **options)
-
-    client = (Prefixed if way == "prefix" else kind(library))(HOST, server.port, single_connection_client=True)
-    if way == "select":
-        client.select(3)
-    with Lock(client, "k", timeout=LONG):
-        assert (client.exists("k"), server.call("EXISTS", "k")) == (1, 0)
-    with pytest.raises(LockError, match="SELECT, or change its keys"):
-        Lock(client, "k").acquire()
-    with closing(Locks(client)) as locks, locks.lock("k"):
-        assert (client.exists("k"), server.call("EXISTS", "k")) == (0, 1)

@@ -17,6 +17,12 @@ from setups import HOST, Single
 from redislock import AsyncLocks, Locks
 
 
+@pytest.fixture(autouse=True)
+def no_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The probe uses the program's client, whose lookups would hide those of the package."""
+    monkeypatch.setattr("redislock._lock._wait.probe", lambda *_: ())
+
+
 @pytest.fixture
 def sentinel(setup: Single) -> Server:
     """Starts faster than the setup `sentinel`, which waits for replicas."""

@@ -51,6 +51,7 @@ class Runtime[M: Member]:
         router.blockers.on_opening_ended = self._announce_to_next
         self.requests: set[M] = set()  # those that the server may know; any thread changes it, so loops use a copy
         self.local_queues: dict[object, LocalQueue[M]] = {}
+        self.probe_queue: list[M] = []  # the holders that await the verdict of the probe
         # Both only become true, in this order. With one state, a second `close` could take the first one back.
         self.closing = False  # waits and holds end, but releases are still sent
         self.closed = False  # nothing is sent
