@@ -1,5 +1,6 @@
 """Runs the examples of the package's page, and of the page that all packages share."""
 
+import asyncio
 import re
 import subprocess
 import sys
@@ -7,10 +8,12 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
+import fastapi
 import pytest
-import redis
-from servers import ROOT, Server
+import redis.asyncio
+from servers import PATIENCE_S, ROOT, Server
 from setups import HOST, Single
 
 import redislock
@@ -78,6 +81,31 @@ def test_lost_locks(server: Server, locks: redislock.Locks) -> None:
     (example,) = examples(PAGE, "## Lost locks")
     with pytest.raises(redislock.LockLost):
         exec(example, {"locks": locks, "lead": lead})
+
+
+async def test_fastapi(server: Server) -> None:
+    async def post(item: str) -> int:
+        send = AsyncMock()
+        request = {"type": "http", "method": "POST", "path": "/carts/7", "headers": []}
+        await app({**request, "query_string": f"item={item}".encode()}, AsyncMock(), send)
+        return int(send.call_args_list[0].args[0]["status"])
+
+    class Spoiler(redis.asyncio.Connection):
+        async def send_command(self, *words: Any, **options: Any) -> None:
+            if words[0] == "LOCK.RELEASE" and server.call("LINDEX", "cart:{7}:items", -1) == "last":
+                server.call("DEL", "cart:{7}")
+            await super().send_command(*words, **options)
+
+    pool = redis.asyncio.ConnectionPool(connection_class=Spoiler, host=HOST, port=server.port)
+    locks = redislock.AsyncLocks(redis.asyncio.Redis(connection_pool=pool))
+    app = fastapi.FastAPI()
+    app.add_exception_handler(redislock.LockError, lambda *_: fastapi.Response(status_code=503))
+    (example,) = examples(PAGE, "## FastAPI")
+    assert "wait=5" in example
+    exec(example.replace("wait=5", f"wait={PATIENCE_S}"), {"fastapi": fastapi, "app": app, "locks": locks})
+    assert set(await asyncio.gather(*(post("tea") for _ in range(50)))) == {200}  # FastAPI has 40 threads.
+    assert await post("last") == 503
+    await locks.close()
 
 
 @pytest.mark.parametrize("setup", ["sentinel"], indirect=True)
