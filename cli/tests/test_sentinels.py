@@ -29,14 +29,6 @@ def test_without_an_epoch_the_first_sentinel_counts(site: Site) -> None:
     eventually("the lock is shown", lambda: "bob" in site.shell("redis-lock list").stdout)
 
 
-def test_run_warns_once_if_it_cannot_find_the_other_sentinels(site: Site) -> None:
-    sentinel = site.use_sentinel(replicas=0)
-    sentinel.call("ACL", "SETUSER", "default", "-sentinel|sentinels")
-    done = site.shell("redis-lock run k -- echo done")
-    assert done.stdout == "done\n"
-    assert done.stderr.count("cut off") == 1
-
-
 def watch(site: Site, master: Server, *settings: str, knows: tuple[Server, ...] = ()) -> Server:
     known = [f"sentinel known-sentinel main 127.0.0.1 {it.port} {it.port:040}" for it in knows]
     return site.add_sentinel(f"sentinel monitor main 127.0.0.1 {master.port} 2", *known, *settings)
@@ -69,12 +61,6 @@ def test_run_ignores_a_later_address_that_leads_to_another_group(site: Site, is_
     site.url = url(first, foreign, scheme="redis+sentinel") + "/main"
     line = f"redis-lock run -n k -- redis-cli -p {site.server.port} EXISTS k"
     assert site.shell(line).stdout == "1\n"
-
-
-def test_run_warns_once_if_it_can_ask_only_one_of_several_sentinels(site: Site) -> None:
-    site.url = url(watch(site, site.server, knows=dead_sentinels(site)), scheme="redis+sentinel") + "/main"
-    site.server.call("LOCK.ACQUIRE", "k", "alice", 3000)
-    assert site.shell("redis-lock run k -- true").stderr.count("only one of 3 sentinels") == 1
 
 
 def failed_promotions(site: Site, *sentinels: Server) -> dict[str, dict[str, str]]:

@@ -51,16 +51,11 @@ pub async fn acquire(address: &Arc<Address>, args: &Run, out: Output) -> Result<
         }
         std::future::pending().await
     };
-    let guard = tokio::select! {
+    tokio::select! {
         biased;
         acquired = request(address, args, out) => acquired,
         failure = explain_wait => Err(failure),
-    }?;
-    // A free lock can have a warning too, such as one about the ACL of the sentinels.
-    while let Ok(warning) = warnings.try_recv() {
-        out.warn(&warning);
     }
-    Ok(guard)
 }
 
 fn lock(address: &Address, args: &Run) -> Result<Lock> {

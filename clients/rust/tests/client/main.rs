@@ -26,7 +26,6 @@ mod slowness;
 #[cfg(feature = "tls")]
 mod tls;
 mod waiting;
-mod warnings;
 
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};
 use redis_lock_testkit as support;

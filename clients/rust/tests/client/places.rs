@@ -6,7 +6,6 @@ use super::support::config::binary;
 use super::support::sentinel::MASTER;
 use super::support::server::free_port;
 use super::support::{Config, Sentinel, Server, replica_of};
-use super::warnings::with_warnings;
 use super::{KEY, LONG, SHORT, WAIT, expect_extension, kind_of, release, until};
 use redis::cluster::{ClusterClient, NodeAddress};
 use redis::io::AsyncDNSResolver;
@@ -128,7 +127,8 @@ fn database_in_the_builder_of_a_sentinel_client() -> Outcome {
     let sentinel = sentinel_of(&master, &[]);
     let build =
         || builder_for(&sentinel, SentinelServerType::Master)?.set_client_to_redis_db(2).build();
-    expect_same_place(&Client::sentinel(build()?), &mut build()?.get_connection()?)
+    let locks = Client::sentinel_at(build()?, [url(sentinel.port(), "")])?;
+    expect_same_place(&locks, &mut build()?.get_connection()?)
 }
 
 fn database_of_a_cluster() -> Outcome {
@@ -164,14 +164,13 @@ fn all_commands_go_where_those_of_the_program_go() {
 }
 
 #[test]
-fn nodes_with_different_databases_give_one_warning() {
-    for (first, second, warnings) in
-        [("", "/0", 0), ("/2", "/2", 0), ("/2", "", 1), ("/2", "/3", 1), ("", "/3", 1)]
-    {
-        let nodes = [url(1, first), url(2, second), url(3, second)];
-        let (locks, text) = with_warnings(|| Client::cluster(nodes));
-        assert!(locks.is_ok());
-        assert_eq!(text.matches("different databases").count(), warnings, "{text}");
+fn nodes_with_different_databases_are_refused() {
+    let cluster = |first, last| Client::cluster([url(1, first), url(2, first), url(3, last)]);
+    assert!(cluster("", "/0").is_ok());
+    for (first, last) in [("/2", ""), ("/2", "/3"), ("", "/3")] {
+        let error = cluster(first, last).expect_err("two databases");
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
+        assert!(error.to_string().contains("the same database"), "{error}");
     }
 }
 
@@ -182,7 +181,8 @@ async fn a_sentinel_client_for_replicas_gets_no_lock() -> Outcome {
     let sentinel = sentinel_of(&master, &[]);
     let mut client = builder_for(&sentinel, SentinelServerType::Replica)?.build()?;
     until("the sentinel knows the replica", || client.get_client().is_ok());
-    assert!(Client::sentinel(client).lock(KEY).try_acquire().await.is_err());
+    let locks = Client::sentinel_at(client, [url(sentinel.port(), "")])?;
+    assert!(locks.lock(KEY).try_acquire().await.is_err());
     assert_ne!(replica.client().info("errorstat_READONLY"), "");
     Ok(())
 }

@@ -39,8 +39,9 @@ impl Deployment {
         let ports = [first, self.sentinel.port()];
         let addresses = ports.map(|port| format!("redis://127.0.0.1:{port}/")).to_vec();
         let name = MASTER.to_owned(); // Without TLS, the crate `redis` takes no `&str`.
-        let client = SentinelClient::build(addresses, name, None, SentinelServerType::Master);
-        Client::sentinel(client.expect("addresses"))
+        let client =
+            SentinelClient::build(addresses.clone(), name, None, SentinelServerType::Master);
+        Client::sentinel_at(client.expect("addresses"), addresses).expect("addresses")
     }
 }
 
