@@ -63,6 +63,22 @@ def test_run_ignores_a_later_address_that_leads_to_another_group(site: Site, is_
     assert site.shell(line).stdout == "1\n"
 
 
+def test_among_equal_epochs_a_master_that_is_down_loses(site: Site) -> None:
+    """A sentinel keeps the old address under the new epoch if it cannot resolve the new master's name."""
+    old = site.add()
+    sound = watch(site, site.server)
+    confused = watch(site, old, knows=(sound,))
+    site.url = url(confused, sound, scheme="redis+sentinel") + "/main"
+    old.call("LOCK.ACQUIRE", "k", "alice", 600_000)
+    site.server.call("LOCK.ACQUIRE", "k", "bob", 600_000)
+    site.start("redis-lock", "run", "k", "--", "true")
+    eventually("the job waits at the old master", lambda: old.call("LOCK.INFO", "k")["queue"])
+    old.kill()
+    confused.call("SENTINEL", "SET", "main", "down-after-milliseconds", 100)
+    eventually("the lock is shown", lambda: "bob" in site.shell("redis-lock list || true").stdout)
+    eventually("the job waits at the new master", lambda: site.server.call("LOCK.INFO", "k")["queue"])
+
+
 def failed_promotions(site: Site, *sentinels: Server) -> dict[str, dict[str, str]]:
     site.url = url(*sentinels, scheme="redis+sentinel") + "/main"
     eventually("they reach a master", lambda: all(it.call("SENTINEL", "MASTER", "main")["runid"] for it in sentinels))

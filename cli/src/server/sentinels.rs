@@ -17,6 +17,8 @@ struct View {
     master: ConnectionInfo,
     /// Is `None` if the sentinel does not tell it.
     epoch: Option<u64>,
+    /// The flag `s_down`. A sentinel can keep the old address under the new epoch.
+    is_down: bool,
 }
 
 /// Each host has the login of the master.
@@ -52,9 +54,11 @@ pub fn find_master(
         }
     }
 
-    // If one sentinel does not tell its epoch, none counts. Among equals, the first host wins.
+    // If one sentinel does not tell its epoch, none counts. Among equals, a master that is not down
+    // wins, and then the first host.
     let have_epochs = views.values().all(|view| view.epoch.is_some());
-    let winner = views.into_values().rev().max_by_key(|view| view.epoch.filter(|_| have_epochs));
+    let rank = |view: &View| (view.epoch.filter(|_| have_epochs), !view.is_down);
+    let winner = views.into_values().rev().max_by_key(rank);
     winner.map(|view| view.master).ok_or_else(|| {
         let failure = failures.into_values().reduce(login::more_telling);
         failure.unwrap_or_else(|| Failure::new(NO_SERVER, "no sentinel has replied"))
@@ -74,5 +78,6 @@ fn ask(host: &ConnectionInfo, name: &str, own_login: RedisConnectionInfo) -> Res
     let unknown = format!("{}: the sentinel knows no master '{name}'", sentinel.name);
     let (master, port) = master.ok_or(Failure::new(NO_SERVER, unknown))?;
     let epoch = fields.get("config-epoch").and_then(|epoch| epoch.parse().ok());
-    Ok(View { master: beside(host, &master, port), epoch })
+    let is_down = fields.get("flags").is_some_and(|flags| flags.contains("s_down"));
+    Ok(View { master: beside(host, &master, port), epoch, is_down })
 }
