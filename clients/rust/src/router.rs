@@ -154,7 +154,7 @@ impl Router {
         if let Topology::Manager(manager) = &self.topology {
             (route.on_send)(std::sync::Weak::new());
             // A manager need not have a timeout, and does not show whether its connection answers.
-            let limit = Duration::from_secs(if route.lane.is_guarded() { u64::MAX } else { 10 });
+            let limit = Duration::from_secs(if route.lane == Lane::Guards { u64::MAX } else { 10 });
             let reply = timeout(limit, command.query_async(&mut manager.clone())).await;
             let reply = reply.map_err(|_| Error::no_server())?;
             if reply.as_ref().is_err_and(redis::RedisError::is_connection_refusal) {
@@ -236,7 +236,7 @@ impl Router {
         let lazy = route.session.map_or_else(|| master.choose_for(route), Arc::clone);
         let mut connection = master.connection(&lazy, route).await?;
         // A guarded write is not repeated after silence, so PING first checks an idle connection.
-        while route.lane.is_guarded() && connection.is_idle() {
+        while route.lane == Lane::Guards && connection.is_idle() {
             let pong = connection.call(&redis::cmd("PING"), MAX_IDLE_SILENCE).await;
             if pong.is_err_and(|error| error.code().is_none()) {
                 master.set_aside(&connection, MAX_IDLE_SILENCE);
@@ -263,7 +263,7 @@ impl Router {
         }
         // Only a guard or a commit needs to know what a replaced master has done.
         let is_replaced = self.named.borrow().as_ref().is_some_and(|it| !Arc::ptr_eq(it, master));
-        if is_replaced && !lane.is_guarded() {
+        if is_replaced && lane != Lane::Guards {
             return Err(Error::new(ErrorKind::Unavailable, "the master has been replaced"));
         }
         // A node of a cluster that is no longer the master redirects, on any connection.
@@ -283,7 +283,7 @@ impl Router {
         command: &Cmd,
         is_asking: bool,
     ) -> Result<Value, Error> {
-        let was_idle = !route.lane.is_guarded() && connection.is_idle();
+        let was_idle = route.lane != Lane::Guards && connection.is_idle();
         let patience = if was_idle { route.patience.min(MAX_IDLE_SILENCE) } else { route.patience };
         let mut reply = std::pin::pin!(async {
             // The replies to a long row of cancelled requests must not look like silence.
@@ -314,7 +314,7 @@ impl Router {
         tokio::select! {
             biased;
             reply = reply => reply,
-            silence = master.frozen(connection), if route.lane.is_guarded() => Err(silence),
+            silence = master.frozen(connection), if route.lane == Lane::Guards => Err(silence),
         }
     }
 

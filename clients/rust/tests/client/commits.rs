@@ -20,8 +20,24 @@ async fn a_commit_converts_its_replies() -> Result<(), Error> {
     let replies: ((), Vec<u8>, Option<String>, i64) = hold.commit(&commands, Some(0)).await?;
     assert_eq!(replies, ((), BINARY.to_vec(), None, 1));
     assert_eq!(kind_of(hold.commit::<()>(&commands, Some(1)).await), Some(ErrorKind::Refused));
-    // The commands have run, so the error must not be one that denies that.
-    assert_eq!(kind_of(hold.commit::<(i64,)>(&commands, None).await), Some(ErrorKind::Unconfirmed));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_write_whose_reply_has_another_type_does_not_look_refused() -> Result<(), Error> {
+    let server = Server::start();
+    let mut client = server.client();
+    let write = Cmd::set("paid", "yes");
+    for is_commit in [false, true] {
+        let hold = seat(server.port()).acquire().await?;
+        let result = match is_commit {
+            true => hold.commit::<i64>(std::slice::from_ref(&write), None).await,
+            false => hold.guard::<i64>(&write).await,
+        };
+        assert_eq!(kind_of(result), Some(ErrorKind::Unconfirmed));
+        assert_eq!(client.number("DEL paid seat:42"), 2);
+        assert_eq!(kind_of(hold.release_within(WAIT).await), Some(ErrorKind::Unconfirmed));
+    }
     Ok(())
 }
 
