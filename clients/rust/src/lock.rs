@@ -222,6 +222,11 @@ impl Lock {
         Route { is_ordered, ..Route::new(&self.keys[0], lane, patience) }
     }
 
+    /// Returns whether an enclosing hold has the key.
+    pub(crate) fn is_inside(&self, key: &[u8]) -> bool {
+        self.enclosing.iter().any(|(held, _)| held == key)
+    }
+
     pub(crate) fn now(&self) -> BootTime {
         self.client.router().clock().now()
     }

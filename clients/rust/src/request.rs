@@ -13,6 +13,9 @@ pub(crate) struct Request {
     pub lock: Lock,
     pub owner: Owner,
     pub hold: OnceLock<Hold>,
+    /// Whether the request no longer waits or holds. It is set before the caller hears of the end,
+    /// so that the next nested lock can share the owner.
+    pub has_left: Arc<AtomicBool>,
     is_open: AtomicBool,
 }
 
@@ -20,7 +23,8 @@ impl Request {
     pub fn new(lock: Lock) -> Arc<Self> {
         let owner = lock.owner.clone().or_else(|| lock.name.as_deref().map(Owner::new));
         let owner = owner.unwrap_or_default();
-        Arc::new(Self { lock, owner, hold: OnceLock::new(), is_open: AtomicBool::new(false) })
+        let has_left = Arc::default();
+        Arc::new(Self { lock, owner, hold: OnceLock::new(), has_left, is_open: false.into() })
     }
 
     /// Returns whether the server may have granted the lock, or may still grant it.
