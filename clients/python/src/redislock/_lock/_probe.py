@@ -16,7 +16,6 @@ from ._steps import Steps, send
 
 MAX_PROBE_TIME = 1.0
 LEASE_SHARE = 0.1  # that a probe may take of a short lease
-TRACE_TIME = 0.003  # The key of a look stays for up to 2 ms, and the next look would take it for the lock.
 MISMATCH = (
     "your client does not see the lock {}, so it uses another server, database or key name than its options say: "
     "pass the address and db= to the client instead of calling select, and put any prefix into the keys themselves"
@@ -78,12 +77,10 @@ def _proves_mismatch(request: Request, loop: Loop) -> Steps[bool]:
 
     with suppress(NoThread):
         with look.running(loop):
-            while not look.ended_at and now() < end and request.lease.time_left():
+            while not look.has_ended and now() < end and request.lease.time_left():
                 yield end - now()
-        if not (look.ended_at and look.misses_key):
+        if not (look.has_ended and look.misses_key):
             return False
-        while (left := look.ended_at + TRACE_TIME - now()) > 0:
-            yield left
         # The user's client can stay with a deposed master for a while.
         if connector.has_sentinels and f"run_id:{look.run_id}" not in str((yield from ask("INFO", "server"))):
             return False

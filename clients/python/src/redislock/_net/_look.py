@@ -10,17 +10,19 @@ from typing import Any
 
 from .._native import start_thread
 from .._options import Key
-from .._system._clock import now
 from ._blockers import Loop
 from ._client import Connector
 
 
 class Look:
-    """Asks the client whether it sees a locked key. SET goes to the master, passes no cache, and changes no lock."""
+    """Asks the client whether it sees a locked key. SET goes to the master, passes no cache, and changes no lock.
+
+    Its expiry is in the past, because even a key that lives for 1 ms would look like the lock to the next look.
+    """
 
     misses_key = False
     run_id: str | None = None  # of the client's server, only with Sentinel
-    ended_at: float | None = None  # It is set last.
+    has_ended = False  # It is set last.
 
     def __init__(self, connector: Connector, key: Key, on_end: Callable[[], None]) -> None:
         self._connector = connector
@@ -36,7 +38,7 @@ class Look:
         elif loop:
             task = loop.create_task(self._run())
         else:  # The client belongs to a loop that the caller does not run.
-            self.ended_at = now()
+            self.has_ended = True
         try:
             yield
         finally:
@@ -51,7 +53,7 @@ class Look:
         with suppress(Exception):  # An error proves nothing.
             if self._is_harmless():
                 await self._ask(self._connector.client)
-        self.ended_at = now()
+        self.has_ended = True
         self._on_end()
 
     def _is_harmless(self) -> bool:
@@ -68,7 +70,7 @@ class Look:
         with suppress(connector.library.ResponseError):  # as with a narrow ACL
             if connector.has_sentinels:  # This comes first, because the client can move to a new master at any time.
                 self.run_id = (await _result(client.info("server")))["run_id"]
-            self.misses_key = await _result(client.set(self._key, 0, nx=True, px=1)) is True
+            self.misses_key = await _result(client.set(self._key, 0, nx=True, pxat=1)) is True
         # A connection that misses the key may have seen SELECT, on which the program relies.
         if connector.is_async and not connector.is_cluster and not self.misses_key:
             await self._leave_loop(client.connection_pool)
