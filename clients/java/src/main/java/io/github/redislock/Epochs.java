@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -31,8 +32,8 @@ import org.jspecify.annotations.Nullable;
  *       earlier survey. It fails if all open questions fail.
  *   <li>It awaits its other questions for OTHERS_TIME_MS. A question that ends later sets `isSlow`, so this step does
  *       not await that sentinel's next one.
- *   <li>It chooses among the current and standing views. The largest epoch wins, then a reply during this survey, then
- *       the last winner. If one of these epochs is UNKNOWN, only the last two rules apply.
+ *   <li>It chooses among the current and standing views. The largest epoch wins, then a master that is not down, then
+ *       a reply during this survey, then the last winner. If one of these epochs is UNKNOWN, the first rule is skipped.
  * </ul>
  *
  * <p>Invariants:
@@ -54,17 +55,13 @@ final class Epochs {
     /** Stands for a number that a sentinel does not tell. */
     private static final long UNKNOWN = -1;
 
-    private static final String RISK = "so the locks can follow a sentinel that is cut off";
-
     /** What one sentinel has said, and its open question. */
     private static final class View {
         final Sentinel sentinel;
         String master = "";
         long epoch;
-        /** How many other sentinels it knows. */
-        long others;
-        /** Whether a question has ended that began after some reply. A slow start of the JVM can fail earlier ones. */
-        boolean wasTried;
+        /** A sentinel that cannot resolve the new master's name has the new epoch, but keeps the old address. */
+        boolean isMasterDown;
 
         double repliedAt = -Loop.NEVER;
         /** Is NEVER after a reply, until a question has none. */
@@ -88,7 +85,6 @@ final class Epochs {
     private final List<View> views = new ArrayList<>();
 
     private @Nullable Survey survey;
-    private boolean hasWarned;
 
     Epochs(Router router, String name, List<Connection.Opener> openers) {
         this.router = router;
@@ -112,47 +108,27 @@ final class Epochs {
         view.isAsked = true;
         view.due = Loop.NEVER;
         view.expiry = Math.min(view.expiry, Loop.now() + STANDS_TIME_MS);
-        boolean isWarm = views.stream().anyMatch(other -> !other.master.isEmpty());
         view.sentinel.send(List.of("SENTINEL", "MASTER", name), fields -> {
-            if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, isWarm, fields, fields);
-            else view.sentinel.askForMaster(name, address -> onEnd(view, isWarm, fields, address));
+            if (!fields.isFromServer() || !fields.wasSent()) onEnd(view, fields, fields);
+            else view.sentinel.askForMaster(name, address -> onEnd(view, fields, address));
         });
     }
 
-    private void onEnd(View view, boolean wasWarm, Reply fields, Reply address) {
+    private void onEnd(View view, Reply fields, Reply address) {
         view.isAsked = false;
-        view.wasTried |= wasWarm;
         view.isSlow = Loop.now() > view.due;
         if (address.value() instanceof String master) {
             view.master = master;
-            if (fields.is("NOPERM")) warnOnce("a sentinel denies its epoch, " + RISK + ": " + fields.text());
-            view.epoch = numberIn(fields, "config-epoch");
-            view.others = numberIn(fields, "num-other-sentinels");
+            Map<?, ?> known = Reply.fieldsOf(fields.value());
+            view.epoch = numberOf(known.get("config-epoch"));
+            view.isMasterDown = known.get("flags") instanceof String flags && flags.contains("s_down");
             view.repliedAt = Loop.now();
             view.expiry = Loop.NEVER;
         }
-        warnOfLoneSentinel();
         if (survey != null) survey.onEnd(address);
     }
 
-    /** A sentinel that has neither replied nor failed may only be slow, so it delays the warning. */
-    private void warnOfLoneSentinel() {
-        List<View> usable = views.stream()
-                .filter(view -> !view.master.isEmpty() || !view.wasTried)
-                .toList();
-        if (usable.size() != 1 || usable.getFirst().others < 1 || router.isClosed()) return;
-        long groupSize = usable.getFirst().others + 1;
-        warnOnce("only one of " + groupSize + " sentinels can be asked, " + RISK + ": list all of them");
-    }
-
-    private void warnOnce(String text) {
-        if (hasWarned) return;
-        hasWarned = true;
-        router.loop.warn("{}", text);
-    }
-
-    private static long numberIn(Reply fields, String name) {
-        Object number = Reply.fieldsOf(fields.value()).get(name);
+    private static long numberOf(@Nullable Object number) {
         return number instanceof String digits && digits.matches("\\d{1,18}") ? Long.parseLong(digits) : UNKNOWN;
     }
 
@@ -184,13 +160,14 @@ final class Epochs {
             else if (views.stream().noneMatch(view -> view.isAsked)) finish(failure);
         }
 
-        /** If one sentinel does not tell its epoch, none counts. Among equals, a reply to this lookup wins. */
+        /** If one sentinel does not tell its epoch, none counts. */
         private void choose() {
             List<View> candidates =
                     views.stream().filter(view -> begun < view.expiry).toList();
             boolean haveEpochs = candidates.stream().noneMatch(view -> view.epoch == UNKNOWN);
             Comparator<View> byEpoch = Comparator.comparingLong(view -> haveEpochs ? view.epoch : 0);
-            View winner = Collections.max(candidates, byEpoch.thenComparing(view -> view.repliedAt >= begun));
+            Comparator<View> byHealth = byEpoch.thenComparing(view -> !view.isMasterDown);
+            View winner = Collections.max(candidates, byHealth.thenComparing(view -> view.repliedAt >= begun));
             Collections.rotate(views, -views.indexOf(winner));
             finish(new Reply(winner.master, null));
         }
