@@ -98,7 +98,8 @@ final class Router {
             if (first.failed() && !first.is("NOPERM")) then.accept(first);
             else master.warmUp(then);
         });
-        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, reply::complete));
+        Consumer<Reply> finish = last -> topology.afterCheck(check -> reply.complete(check.failed() ? check : last));
+        loop.run(() -> call(slotOf(""), Master.Lane.REQUEST, sender, finish));
         return reply;
     }
 

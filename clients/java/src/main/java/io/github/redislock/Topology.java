@@ -7,6 +7,11 @@ interface Topology {
     /** Calls back when {@link #addressOf} is fit for a command in this lane, or with the reason why it is not. */
     void prepare(Master.Lane lane, Consumer<Reply> then);
 
+    /** Calls back with the refusal of the user's client, or with OK, when no check of that client is under way. */
+    default void afterCheck(Consumer<Reply> then) {
+        then.accept(Reply.OK);
+    }
+
     /** Returns where a command goes first. The address is empty if the client of Lettuce chooses it. */
     String addressOf(int slot, Master.Lane lane);
 

@@ -28,7 +28,7 @@ import org.jspecify.annotations.NullMarked;
 //   internal/            waits without running other tasks, also for the adapters
 //   GuardedCall          sends a guard or a commit, and repeats it
 //   Reads                the commands that only read
-//   Refusals             the errors which prove that a commit has not run
+//   Refusals             the errors which prove that a write has not run
 //   ThreadHolds          the holds behind the FencedLocks of one thread
 //   Loss                 tells a holder that its lock is lost
 //   ExitHook             shortens the leases at the end of the process
@@ -48,7 +48,7 @@ import org.jspecify.annotations.NullMarked;
 //   Router               leads a command to the master of its keys
 //   Listeners            the waits and holds that a message wakes
 //   Topology             knows where the masters are
-//   ClientTopology       lets a client of Lettuce find the master
+//   ClientTopology       lets a client of Lettuce find its one server
 //   ClusterTopology      the map of a cluster
 //   Lookup               asks the nodes of a cluster in turn
 //   SentinelTopology     follows the master that the sentinels name
@@ -65,7 +65,8 @@ import org.jspecify.annotations.NullMarked;
 //
 // Lettuce, and helpers
 //   Driver               opens and closes the connections of Lettuce
-//   Addresses            reads an address, and warns of what Lettuce misreads
+//   Addresses            reads an address, and refuses what Lettuce misreads
+//   ClientCheck          refuses a client that switches servers or renames keys
 //   Output               reads a reply of any shape
 //   Reply                a value or an error, and what that error means
 //   Warnings             logs a repeated error once

@@ -22,7 +22,6 @@ import java.net.ServerSocket;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -125,17 +124,12 @@ class ConnectionsTest extends Scene {
         Server sentinel = closeLater(Server.sentinel(server));
         Server next = closeLater(new Server());
         String address = "redis-sentinel://127.0.0.1:" + sentinel.port + "#main";
-        String warning = "use Locks.of(client, uri)"; // Only this test gives sentinels to `Locks.of(client)`.
-        assertEquals(0, Log.count(warning));
-        Locks ofClient = closeLater(Locks.of(closeLater(RedisClient.create(address))));
         Locks ofAddress = closeLater(Locks.connect(address));
         awaitRest(sentinel);
         sentinel.call("SENTINEL", "REMOVE", "main");
         sentinel.call("SENTINEL", "MONITOR", "main", "127.0.0.1", next.port, 1);
-        ofClient.acquire("a").close();
         ofAddress.acquire("b").close();
         assertEquals(0, server.calls("lock.acquire"));
-        assertEquals(1, Log.count(warning));
     }
 
     @Test
@@ -219,20 +213,27 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
-    void aUsersClientLeavesADeposedMaster() throws Exception {
+    void aClientWithSentinelsNeedsItsUri() throws Exception {
+        String cure = "Locks.of(client, uri)";
         Server sentinel = closeLater(Server.sentinel(server));
-        Server next = closeLater(new Server());
         RedisClient client = closeLater(RedisClient.create("redis-sentinel://127.0.0.1:" + sentinel.port + "#main"));
-        Hold hold = closeLater(Locks.of(client)).acquire("k", LONG);
-        eventually(
-                "the package has watched the sentinel for a while",
-                () -> sentinel.redis()
-                        .clientList()
-                        .matches("(?s).* age=([2-9]|\\d\\d) [^\\n]*cmd=sentinel.get-master.*"));
+        expectRefusal(cure, () -> Locks.of(client));
+        sentinel.call("ACL", "SETUSER", "default", "-sentinel|masters");
+        expectRefusal(cure, () -> Locks.of(client));
+
+        // Without a master at the start, the refusal comes later.
         sentinel.call("SENTINEL", "REMOVE", "main");
-        sentinel.call("SENTINEL", "MONITOR", "main", "127.0.0.1", next.port, 1);
-        assertTrue(hold.lost().get(30_000, MILLISECONDS).getMessage().contains("the server no longer has it"));
-        assertEquals(1, server.redis().exists("k"));
+        FencedLock lock = closeLater(Locks.of(client)).lock("k");
+        sentinel.call("SENTINEL", "MONITOR", "main", "127.0.0.1", server.port, 1);
+        eventually("a request is refused", () -> {
+            try {
+                lock.lock();
+            } catch (LockException e) {
+                return e.getMessage().contains(cure);
+            }
+            lock.unlock();
+            return false;
+        });
     }
 
     @Test
@@ -264,18 +265,24 @@ class ConnectionsTest extends Scene {
     }
 
     @Test
-    void anAddressThatLettuceMisreadsLocksWithAWarning() throws Exception {
-        var databases = Map.of("/1?db=2", 2, "/0?database=2", 2, "?username=default", 0, "?password=hidden", 0);
-        for (String rest : databases.keySet()) {
-            long warnings = Log.count("the address of redis-lock");
-            Hold hold = closeLater(Locks.connect(server.uri() + rest)).acquire(rest);
-            server.redis().select(databases.get(rest));
-            assertEquals(hold.token(), server.holder(rest, "token"));
-            assertEquals(warnings + 1, Log.count("the address of redis-lock"), rest);
+    void anAddressThatLettuceMisreadsIsRefusedWithoutItsPassword() {
+        String host = "127.0.0.1:" + server.port;
+        for (String address : List.of(
+                host + "/1?db=2",
+                host + "/0?database=2",
+                host + "?db=hidden",
+                host + "?username=default",
+                host + "?password=hidden",
+                ":hidden@" + host + "," + host,
+                ":hidden^@" + host,
+                ":a/hidden@" + host,
+                ":hidden#a@" + host,
+                ":hidden?a@" + host,
+                ":hidden")) {
+            expectRefusal("the address of redis-lock", () -> Locks.connect("redis://" + address));
+            expectRefusal("the address of redis-lock", () -> Locks.connectCluster("redis://" + address));
         }
-        Addresses.parse("redis://:hidden@127.0.0.1:1,127.0.0.1:2?db=hidden");
-        assertEquals(1, Log.count("has several hosts"));
-        assertEquals(0, Log.count("hidden"));
+        expectRefusal("different databases", () -> Locks.connectCluster(server.uri() + "/1", server.uri() + "/2"));
     }
 
     @Test
@@ -286,7 +293,10 @@ class ConnectionsTest extends Scene {
         }
         assertEquals(
                 2, Addresses.parse("redis://" + host + "/2?db=2&protocol=3").getDatabase());
-        assertEquals(2, Addresses.parse("redis-socket:///run/redis.sock?db=2").getDatabase());
+        assertEquals(2, Addresses.parse("redis-socket:///run/redis@1.sock?db=2").getDatabase());
+        for (String address : List.of("[::1]:1", "my_host", host + "?clientName=app@host")) {
+            assertEquals(0, Addresses.parse("redis://" + address).getDatabase());
+        }
         assertEquals(
                 2,
                 Addresses.parse("redis-sentinel://" + host + "," + host + "/2#main")

@@ -196,14 +196,12 @@ class RoutesTest extends Scene {
     }
 
     @Test
-    void aMultiDbClientLocksWithAWarning() throws Exception {
-        String warning = "MultiDbClient can";
-        assertEquals(0, Log.count(warning));
-        MultiDbClient client = MultiDbClient.create(
-                List.of(DatabaseConfig.builder(RedisURI.create(server.uri())).build()));
-        Locks own = closeLater(Locks.of(closeLater((RedisClient) client)));
-        assertEquals(1, Log.count(warning));
-        expectDatabase(0, own);
+    void aMultiDbClientIsRefused() {
+        RedisURI uri = RedisURI.create(server.uri());
+        RedisClient client = closeLater((RedisClient)
+                MultiDbClient.create(List.of(DatabaseConfig.builder(uri).build())));
+        expectRefusal("the client of one database", () -> Locks.of(client));
+        expectRefusal("the client of one database", () -> Locks.of(client, uri));
     }
 
     @Test
@@ -264,11 +262,7 @@ class RoutesTest extends Scene {
     }
 
     @Test
-    void aClientWhoseOwnCodecChangesKeysLocksWithOneWarning() throws Exception {
-        String warning = "codec changes keys";
-        assertEquals(0, Log.count(warning));
-        expectDatabase(0, Locks.of(closeLater(RedisClient.create(server.uri()))));
-        assertEquals(0, Log.count(warning));
+    void aClientWhoseOwnCodecChangesKeysIsRefused() {
         var refusing = new StringCodec() {
             @Override
             public ByteBuffer encodeKey(String key) {
@@ -276,15 +270,13 @@ class RoutesTest extends Scene {
             }
         };
         for (StringCodec codec : List.of(new Prefix(), refusing)) {
-            long before = Log.count(warning);
             RedisClient client = closeLater(new RedisClient(null, RedisURI.create(server.uri())) {
                 @Override
                 protected RedisCodec<String, String> newStringStringCodec() {
                     return codec;
                 }
             });
-            expectDatabase(0, Locks.of(client));
-            assertEquals(before + 1, Log.count(warning));
+            expectRefusal("codec changes keys", () -> Locks.of(client));
         }
     }
 

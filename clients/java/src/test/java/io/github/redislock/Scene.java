@@ -1,7 +1,12 @@
 package io.github.redislock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.PrintWriter;
+import java.io.StringWriter;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Deque;
@@ -10,6 +15,7 @@ import java.util.concurrent.FutureTask;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
 
@@ -47,6 +53,14 @@ abstract class Scene {
     @AfterEach
     final void closeAll() throws Exception {
         for (AutoCloseable resource : open) resource.close();
+    }
+
+    /** The refusal must not show the password "hidden", not even in a cause. */
+    static void expectRefusal(String text, Executable start) {
+        var trace = new StringWriter();
+        assertThrows(IllegalArgumentException.class, start).printStackTrace(new PrintWriter(trace));
+        assertTrue(trace.toString().contains(text), trace::toString);
+        assertFalse(trace.toString().contains("hidden"), trace::toString);
     }
 
     /** Locks the key for somebody else. */

@@ -80,13 +80,17 @@ class SpringLocksTest {
                 sentinel.call("ACL", "SETUSER", "default", "resetpass", ">other");
             }
             // Only the new master knows the user. On a busy machine, the first lookup may miss a reply.
-            try (Locks locks = SpringLocks.of(start(new LettuceConnectionFactory(settings)))) {
+            try (Locks plain = SpringLocks.of(start(new LettuceConnectionFactory(settings)));
+                    Locks ofSubclass = SpringLocks.of(start(new LettuceConnectionFactory(settings) {}))) {
                 Thread.sleep(2000);
-                try (Hold hold = locks.acquire("k")) {
-                    hold.guard("SET", "guest", "alice");
+                for (Locks locks : List.of(plain, ofSubclass)) {
+                    try (Hold hold = locks.acquire("k")) {
+                        hold.guard("INCR", "n");
+                    }
                 }
             }
-            assertTrue(next.redis().info("keyspace").contains("db3:keys=1"));
+            next.redis().select(3);
+            assertEquals("2", next.redis().get("n"));
         }
     }
 
