@@ -10,7 +10,7 @@ final class Loss {
     static final String GONE = "the server no longer has it";
 
     /** Completes outside the loop, because the user's callbacks are attached to this future. */
-    final CompletableFuture<LockLostException> future = new CompletableFuture<>();
+    private final CompletableFuture<LockLostException> future = new CompletableFuture<>();
 
     private final Request request;
     /** The loop and the holder's thread can both find a loss. The first reason counts, and never changes. */
@@ -24,6 +24,11 @@ final class Loss {
 
     boolean hasHappened() {
         return first.get() != null;
+    }
+
+    CompletableFuture<LockLostException> newFuture() {
+        LockLostException reason = first.get();
+        return reason == null ? future.copy() : CompletableFuture.completedFuture(reason);
     }
 
     /** Returns false if the lock was lost before. */

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
 /** A unit of work: a lock and the locks that are nested in it. Its keys change only in the loop. */
@@ -20,19 +21,28 @@ final class Owner {
     private static final AtomicLong NEXT_NUMBER = new AtomicLong(new SecureRandom().nextLong());
 
     /**
-     * Limits the keys of an owner, because each notification makes all of the owner's locks ask the server, and because
-     * lost keys stay in the set.
+     * Lost keys stay in the set, and a thread can hold any number of locks. Each notification makes all of the owner's
+     * locks ask the server.
      */
-    private static final int MAX_LOCKS_OF_OWNER = 128;
+    private static final int MAX_KEYS = 128;
+
+    /** The owner of the locks around a request, and a test that tells these locks from the owner's others. */
+    record Enclosing(Owner owner, Predicate<Lease> isAround) {
+        /** The server assumes that an owner releases nothing while it waits. Siblings would get false deadlocks. */
+        boolean hasNoSibling(Listeners listeners) {
+            return listeners.of(owner.name).stream()
+                    .allMatch(other -> other instanceof Lease lease && isAround.test(lease));
+        }
+    }
 
     final String name;
     /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
     final Set<String> keys = new HashSet<>();
 
-    /** Whether a commit is unconfirmed or halted, and no guard or commit has worked since. */
+    /** Whether a write is unconfirmed or halted, and no guard or commit has worked since. */
     volatile boolean isUnsettled;
-    /** The commits that were sent, and have no outcome yet. */
-    final AtomicInteger commits = new AtomicInteger();
+    /** The writes that were sent, and have no outcome yet. */
+    final AtomicInteger writes = new AtomicInteger();
 
     private Owner(String name) {
         this.name = name;
@@ -46,7 +56,7 @@ final class Owner {
     }
 
     private boolean canTake(List<String> further) {
-        return keys.size() < MAX_LOCKS_OF_OWNER && Collections.disjoint(keys, further);
+        return keys.size() < MAX_KEYS && Collections.disjoint(keys, further);
     }
 
     static String uniqueName(String name) {

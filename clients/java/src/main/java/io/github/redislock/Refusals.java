@@ -1,9 +1,10 @@
 package io.github.redislock;
 
 import java.util.Arrays;
+import java.util.List;
 
 /**
- * The first words of the errors with which a server refuses a commit. Any other error can follow a commit that has run.
+ * The first words of the errors with which a server refuses a write. Any other error can follow a write that has run.
  * Even ERR proves nothing, because proxies send it for a lost reply.
  */
 final class Refusals {
@@ -15,7 +16,15 @@ final class Refusals {
             ERR value is not an integer, ERR wrong number of arguments
             """;
 
+    private static final List<String> OF_COMMANDS =
+            List.of("BUSYGROUP", "BUSYKEY", "ERR", "INVALIDOBJ", "NOGROUP", "WRONGTYPE");
+
     private Refusals() {}
+
+    /** Whether a guard has got the error of its own command, where a commit would get HALTED. */
+    static boolean isOfCommand(Reply reply) {
+        return reply.isRefusal() && OF_COMMANDS.contains(reply.code()) && !reply.is("ERR internal error");
+    }
 
     static boolean provesNotRun(Reply reply) {
         return Arrays.stream(STARTS.split(",")).anyMatch(start -> reply.is(start.strip() + " "));

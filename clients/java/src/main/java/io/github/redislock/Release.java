@@ -15,10 +15,10 @@ final class Release {
     private double keepUntil;
     /** Whether a failure is in the log already, or does not matter because the lock is lost. */
     private boolean isQuiet;
-    /** The commits that are under way. On another connection, the release would overtake them. */
-    private int commits;
+    /** The writes that are under way. On another connection, the release would overtake them. */
+    private int writes;
 
-    private @Nullable Runnable afterCommits;
+    private @Nullable Runnable afterWrites;
 
     Release(Lease lease, Request request) {
         this.lease = lease;
@@ -46,20 +46,20 @@ final class Release {
         return done;
     }
 
-    void onCommitStart() {
-        commits++;
+    void onWriteStart() {
+        writes++;
     }
 
-    void onCommitEnd() {
-        commits--;
-        if (commits > 0 || afterCommits == null) return;
-        request.router.loop.run(afterCommits);
-        afterCommits = null;
+    void onWriteEnd() {
+        writes--;
+        if (writes > 0 || afterWrites == null) return;
+        request.router.loop.run(afterWrites);
+        afterWrites = null;
     }
 
     void send(boolean isLost) {
-        if (commits > 0) {
-            afterCommits = () -> send(isLost);
+        if (writes > 0) {
+            afterWrites = () -> send(isLost);
             return;
         }
         boolean keeps = keptMs() > 0;

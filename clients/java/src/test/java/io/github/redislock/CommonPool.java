@@ -7,7 +7,9 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.ForkJoinTask;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.function.Executable;
 
 /** Runs code in the common pool. It occupies that pool, so its tests must be isolated. */
@@ -40,6 +42,14 @@ public final class CommonPool {
             assertFalse(outcome.get(100, SECONDS), "a wait has run another task");
         } finally {
             ended.countDown();
+        }
+    }
+
+    /** Runs the holder in a pool. Its argument runs a second task in the same thread, as a wait of the holder can. */
+    public static void interleave(Consumer<Consumer<Runnable>> holder) throws Exception {
+        try (var pool = new ForkJoinPool(1)) {
+            pool.submit(() -> holder.accept(task -> ForkJoinTask.adapt(task).invoke()))
+                    .get(100, SECONDS);
         }
     }
 

@@ -115,14 +115,43 @@ class FencedLockTest extends Scene {
         assertThrows(LockLostException.class, lock::unlock);
     }
 
+    private void lose() {
+        Hold hold = lock.hold();
+        server.redis().del("k");
+        hold.lost().join();
+    }
+
     @Test
-    void aLostLockIsRequestedAnewAndNeverEntered() {
+    void aNestedCallDoesNotRetakeALostLock() {
         lock.lock();
+        lose();
+        for (int name = 0; name < 100; name++) locks.lock("n" + name, LONG).lock(); // causes a sweep
+        assertThrows(LockLostException.class, lock::lock);
+        assertThrows(LockLostException.class, lock::tryLock);
+        assertThrows(LockLostException.class, read::lock);
+        assertThrows(LockLostException.class, lock::unlock);
+        assertTrue(lock.tryLock());
+    }
+
+    @Test
+    void callersThatUnlockOnlyAHeldLockCanLockAgainWhenAllHaveAsked() {
+        lock.lock();
+        lock.lock();
+        lose();
+        assertFalse(lock.isHeldByCurrentThread());
+        assertThrows(LockLostException.class, lock::lock);
+        assertFalse(lock.isHeldByCurrentThread());
+        assertTrue(lock.tryLock());
+    }
+
+    @Test
+    void aLostFixedLeaseAndAnOwnForceUnlockNeedNoUnlock() {
+        lock.lock(600, SECONDS);
+        lose();
+        assertThrows(LockLostException.class, lock::lockAgain);
+        assertTrue(lock.tryLock());
         long token = lock.hold().token();
         assertTrue(lock.forceUnlock());
-        take("k");
-        assertFalse(lock.tryLock());
-        free("k");
         assertTrue(lock.tryLock());
         assertTrue(lock.hold().token() > token);
         lock.unlock();
@@ -137,6 +166,7 @@ class FencedLockTest extends Scene {
         locks.lock("other", LONG).lock();
         assertTrue(new Task<>(lock::forceUnlock).get());
         assertFalse(dead.isHeld());
+        assertThrows(LockLostException.class, lock::unlock);
         assertTrue(lock.tryLock() && locks.lock("other").isHeldByCurrentThread());
         assertEquals(server.holder("k", "token"), lock.hold().token());
     }

@@ -25,6 +25,7 @@ import java.util.concurrent.locks.Lock;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
 import org.junit.jupiter.api.parallel.Isolated;
@@ -43,6 +44,29 @@ class ForkJoinTest extends Scene {
     void noDepositIsLostInTheCommonPool() throws Exception {
         expectAllDeposits(
                 ForkJoinPool.commonPool(), () -> locks.lock("k").hold().guard("EXISTS", "frozen"));
+    }
+
+    @Test
+    void anotherTaskInTheHoldersThreadGetsInOnlyAsASecondReader() throws Exception {
+        FencedLock lock = locks.lock("k", LONG);
+        FencedLock read = locks.readWriteLock("k", LONG).readLock();
+        CommonPool.interleave(meanwhile -> {
+            lock.lock();
+            meanwhile.accept(() -> {
+                for (Executable call : List.<Executable>of(lock::lock, read::tryLock, lock::hold, lock::unlock)) {
+                    assertTrue(
+                            assertThrows(LockException.class, call).getMessage().contains("executor"));
+                }
+            });
+            read.lock();
+            lock.unlock();
+            meanwhile.accept(() -> {
+                read.lock();
+                read.unlock();
+            });
+            read.unlock();
+        });
+        expectFree("k");
     }
 
     /** Follows the advice of README.md. */

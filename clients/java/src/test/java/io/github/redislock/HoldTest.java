@@ -78,6 +78,17 @@ class HoldTest extends Scene {
     }
 
     @Test
+    void theFutureOfALossReadsTheClock() throws Exception {
+        Hold hold = locks.acquire("k", LONG.withFixedLease(Duration.ofSeconds(2)));
+        var pause = new CompletableFuture<Void>();
+        hold.lease.request.router.loop.run(pause::join);
+        expectFree("k");
+        boolean isLost = hold.lost().isDone();
+        pause.complete(null);
+        assertTrue(isLost);
+    }
+
+    @Test
     void aCallbackThatBlocksStopsNoOtherLock() throws Exception {
         var stuck = new CompletableFuture<Void>();
         var begun = new CountDownLatch(2);

@@ -53,8 +53,7 @@ public final class Server implements AutoCloseable {
                     List.of("port " + port, "bind 127.0.0.1", "save \"\"", "repl-diskless-sync-delay 0"));
             lines.addAll(List.of(settings));
             boolean isSentinel = lines.stream().anyMatch(line -> line.startsWith("sentinel"));
-            if (!isSentinel && lines.stream().noneMatch(line -> line.contains("loadmodule")))
-                lines.add("loadmodule \"" + MODULE + "\"");
+            if (!isSentinel) lines.add("loadmodule \"" + MODULE + "\"");
             if (lines.contains("cluster-enabled yes") && protectsClusterBus())
                 lines.add("cluster-bus-port-protected-mode no");
             Files.write(folder.resolve("redis.conf"), lines);
@@ -78,10 +77,6 @@ public final class Server implements AutoCloseable {
     }
 
     /** Starts a sentinel that knows the master as `main`. */
-    public static Server withoutModule() {
-        return new Server("# no loadmodule");
-    }
-
     public static Server sentinel(Server master) {
         return new Server("sentinel monitor main 127.0.0.1 " + master.port + " 1");
     }

@@ -11,6 +11,7 @@ import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
+import org.redisson.client.RedisException;
 import org.redisson.client.RedisTimeoutException;
 import org.slf4j.LoggerFactory;
 
@@ -84,7 +85,7 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
             if (!hasOurs) return entry.refusal();
             boolean hasBoth = false;
             try {
-                Object grant = entry.takeTheirs(theirs, turnMs);
+                Object grant = entry.takeTheirs(theirs, turnMs, lock.getHoldCount() > 1);
                 if (grant != null) {
                     // Our lease has run during the wait for Redisson's lock, so it starts anew.
                     hasBoth = lock.hold().extend(Duration.ofMillis(entry.leaseMs));
@@ -103,12 +104,22 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
 
     /** Redisson would throw in an interrupted thread. */
     private void unlock() {
+        requireOwnTask();
         boolean wasInterrupted = Thread.interrupted();
         try {
             theirs.unlock();
         } finally {
             if (wasInterrupted) Thread.currentThread().interrupt();
             ours.unlock();
+        }
+    }
+
+    /** Redisson knows only the thread, so another task in that thread could free its lock. */
+    private void requireOwnTask() {
+        try {
+            ((RFencedLock) ours).getToken();
+        } catch (IllegalMonitorStateException _) {
+            // The thread may still have Redisson's lock.
         }
     }
 
@@ -184,12 +195,16 @@ record BothLockCalls(FencedLock lock, RLock ours, RLock theirs) implements Proxi
         /** Returns the token or true, or null if the turn has ended without the lock. */
         @Nullable
         @SafeWait("`theirs` is a proxy that calls Redisson outside the pool.")
-        Object takeTheirs(RLock theirs, long turnMs) throws InterruptedException {
+        Object takeTheirs(RLock theirs, long turnMs, boolean isNested) throws InterruptedException {
             long wait = Math.min(turnMs, restMs());
             long lease = leaseMs > 0 ? leaseMs : -1; // Redisson's word for no fixed lease
             // An interrupt can come during the wait for our lock. Redisson would then throw, and perhaps keep its lock.
             boolean defersInterrupt = !isInterruptible() && Thread.interrupted();
             try {
+                // Redisson would take its lost lock anew. Only a call with a fixed lease may do that.
+                if (isNested && leaseMs == 0 && theirs.getHoldCount() == 0) {
+                    throw new RedisException("lock " + theirs.getName() + ": Redisson has lost it");
+                }
                 if (method.getName().endsWith("Token")) {
                     return ((RFencedLock) theirs).tryLockAndGetToken(wait, lease, MILLISECONDS);
                 }

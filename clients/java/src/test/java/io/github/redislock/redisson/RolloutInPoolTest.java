@@ -2,6 +2,7 @@ package io.github.redislock.redisson;
 
 import static io.github.redislock.CommonPool.expectNoOtherTask;
 import static io.github.redislock.CommonPool.expectNoOtherTaskInRounds;
+import static io.github.redislock.CommonPool.interleave;
 import static io.github.redislock.Server.eventually;
 import static java.util.concurrent.TimeUnit.HOURS;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
@@ -66,6 +67,21 @@ class RolloutInPoolTest {
             }
             assertEquals(fenced.lockAndGetToken(), fenced.getToken());
             fenced.unlockAsync().get();
+        });
+    }
+
+    @Test
+    void anotherTaskInTheHoldersThreadNeitherEntersNorFreesALock() throws Exception {
+        RLock lock = BOTH.getLock("interleaved");
+        interleave(meanwhile -> {
+            lock.lock();
+            meanwhile.accept(() -> {
+                assertThrows(RedisException.class, lock::lock);
+                assertThrows(RedisException.class, lock::isHeldByCurrentThread);
+                assertThrows(RedisException.class, lock::unlock);
+            });
+            assertEquals(1, lock.getHoldCount());
+            lock.unlock();
         });
     }
 

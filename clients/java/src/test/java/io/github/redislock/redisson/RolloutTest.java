@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.redislock.Hold;
 import io.github.redislock.Locks;
 import io.github.redislock.Log;
 import io.github.redislock.Proxy;
@@ -35,6 +36,7 @@ import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
+import org.redisson.client.RedisException;
 import org.redisson.client.RedisTimeoutException;
 import org.redisson.config.Config;
 
@@ -195,18 +197,16 @@ class RolloutTest {
     }
 
     @Test
-    void aHolderThatHasLostOurLockEntersAgainWhileAnotherThreadWaits() throws Exception {
-        Future<Future<?>> holder = others.submit(() -> {
+    void aNestedCallRetakesNeitherLock() {
+        for (String key : List.of("k", OUR_KEY)) {
             lock.lock();
-            LOCKS_OF_BOTH.lock(OUR_KEY).forceUnlock();
-            Future<?> waiter = others.submit(() -> lockAndUnlock(lock));
-            eventually("the waiter has our lock", () -> SERVER.redis().exists(OUR_KEY) == 1);
-            lockAndUnlock(lock);
-            assertFalse(waiter.isDone());
+            Hold ours = LOCKS_OF_BOTH.lock(OUR_KEY).hold();
+            SERVER.redis().del(key);
+            if (key.equals(OUR_KEY)) ours.lost().join();
+            assertThrows(RedisException.class, lock::lock);
             assertThrows(IllegalMonitorStateException.class, lock::unlock);
-            return waiter;
-        });
-        holder.get(60, SECONDS).get(60, SECONDS);
+            expectFree();
+        }
     }
 
     @Test
@@ -223,7 +223,8 @@ class RolloutTest {
             writer.lock(1, HOURS);
             SERVER.redis().del("k");
             OLD.getReadWriteLock("k").readLock().lock(1, HOURS);
-            lockAndUnlock(writer);
+            writer.lock(1, HOURS);
+            writer.unlock();
             assertThrows(IllegalMonitorStateException.class, writer::unlock);
         }));
     }
@@ -237,6 +238,7 @@ class RolloutTest {
             SERVER.redis().del(key);
             eventually("the holder hears of it", () -> !lock.isHeldByCurrentThread());
             expectFree();
+            assertFalse(lock.isHeldByCurrentThread()); // The outer caller asks too.
 
             lock.lock();
             SERVER.redis().del(key);
