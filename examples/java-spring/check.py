@@ -61,7 +61,9 @@ def finish_booking(setup: Sentinel, first: Instance, second: Instance, seat: str
     first.send("")
     first.expect(YOURS)
     second.expect(TAKEN)
-    assert not second.count(PAY), "two guests have paid"
+    second.send(f"{seat} alice")  # She has not heard the first answer.
+    second.expect(YOURS)
+    assert not second.count(PAY), "the seat was paid twice"
     assert setup.server.call("GET", f"guest:{seat}") == "alice"
 
 

@@ -21,9 +21,13 @@ class Seats {
         if (!lock.tryLock(5, TimeUnit.MINUTES)) return "Try again later.";
         try {
             RBucket<String> taken = redisson.getBucket("guest:" + seat, StringCodec.INSTANCE);
-            if (taken.isExists()) return "The seat is taken.";
-            payment.run();
-            taken.set(guest);
+            String booked = taken.get();
+            if (booked == null) {
+                payment.run();
+                taken.set(guest);
+            } else if (!booked.equals(guest)) { // A guest asks again if a reply was lost.
+                return "The seat is taken.";
+            }
         } finally {
             lock.unlock();
         }
