@@ -97,6 +97,34 @@ def test_a_single_connection_that_others_may_use_gets_no_probe(server: Server, r
     assert not calls(server, "set")
 
 
+def test_a_child_leaves_the_asyncio_connections_of_its_parent_alone(server: Server, run: Run) -> None:
+    process = run(f"""
+        import redis.asyncio
+        client = redis.asyncio.Redis(host="{HOST}", port={server.port})
+        locks = redislock.AsyncLocks(client, ttl={LONG})
+
+        async def main():
+            await client.ping()
+            if os.fork() == 0:
+                asyncio.run(locks.acquire("k"))
+                os._exit(0)
+            sys.exit(os.wait()[1])
+
+        asyncio.run(main())
+        """)
+    assert process.wait() == 0
+    assert not calls(server, "set")
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+async def test_a_pipeline_gets_no_extra_command(library: Any, server: Server) -> None:
+    pipeline = kind(library)(host=HOST, port=server.port).pipeline()
+    locks = AsyncLocks(pipeline, ttl=LONG)
+    async with locks.lock("k"):
+        assert len(pipeline) == 0
+    await locks.close()
+
+
 async def test_sentinel(setup: Single) -> None:
     old, new = setup.server, setup.start()
     sentinel = sentinel_of(setup, old)
@@ -140,7 +168,8 @@ def test_the_client_works_in_a_later_loop(library: Any, setup: Single) -> None:
         await disconnect(client)
 
     manager = library.Sentinel([(HOST, sentinel_of(setup, setup.server).port)])
-    for client in kind(library)(host=HOST, port=setup.server.port), manager.master_for("main"):
+    single = kind(library)(host=HOST, port=setup.server.port, single_connection_client=True)
+    for client in kind(library)(host=HOST, port=setup.server.port), manager.master_for("main"), single:
         asyncio.run(lock(AsyncLocks(client, ttl=LONG)))
         asyncio.run(use(client))
     assert calls(setup.server, "set") == 2

@@ -58,12 +58,18 @@ class Look:
 
     def _is_harmless(self) -> bool:
         client = self._connector.client
-        if self._connector.is_async:
-            # The connections of a cluster would stay bound to this loop. Only a subclass can differ from its options.
-            return not client.__class__.__module__.endswith(".asyncio.cluster")
-        # On a single connection, the program could get the package's reply. valkey-py has no mutex for it.
+        if hasattr(client, "command_stack"):  # A pipeline would return the package's reply among the program's.
+            return False
         connection = getattr(client, "connection", None)
-        return not connection or (hasattr(client, "single_connection_lock") and connection.pid == os.getpid())
+        if not self._connector.is_async:
+            # On a single connection, the program could get the package's reply. valkey-py has no mutex for it.
+            return not connection or (hasattr(client, "single_connection_lock") and connection.pid == os.getpid())
+        if self._connector.pid != os.getpid():  # A pool for asyncio hands out the connections of the parent process.
+            return False
+        # A new single connection, or those of a cluster, would stay bound to this loop.
+        if self._connector.is_cluster:  # Only a subclass can differ from its options.
+            return not client.__class__.__module__.endswith(".asyncio.cluster")
+        return bool(connection) or not client.single_connection_client
 
     async def _ask(self, client: Any) -> None:
         connector = self._connector
