@@ -7,6 +7,7 @@ import asyncio
 import importlib
 import inspect
 import sys
+import time
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any
@@ -21,6 +22,7 @@ from servers import PATIENCE_S, Server, eventually
 from setups import HOST, Sentinel, Single
 
 from redislock import AsyncLocks, Lock, Locks
+from redislock._net._master import OUTAGE_PAUSE
 
 LIBRARIES: list[Any] = [redis, redis.asyncio, valkey, valkey.asyncio]
 ALIAS = "localhost"  # another name of HOST
@@ -321,9 +323,12 @@ async def test_a_cluster_that_maps_addresses(setup: Single, monkeypatch: pytest.
 
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_the_locks_keep_the_place_of_the_first_one(library: Any, setup: Single) -> None:
-    client = kind(library)(host=HOST, port=setup.server.port, db=2)
+    client = kind(library)(host=HOST, port=setup.server.port, db=999)
     settings = client.connection_pool.connection_kwargs
     with closing(Locks(client, wait=PATIENCE_S)) as locks:
+        with pytest.raises(library.ResponseError, match="out of range"):
+            locks.acquire("failed")
+        time.sleep(2 * OUTAGE_PAUSE)  # Until then, the next call gets the same error.
         settings["db"] = 0
         locks.acquire("first").release()
         settings.update(port=setup.start().port, db=3)
