@@ -116,6 +116,13 @@ def test_a_child_leaves_the_asyncio_connections_of_its_parent_alone(server: Serv
     assert not calls(server, "set")
 
 
+async def test_the_loop_of_another_thread_leaves_the_client_alone(server: Server) -> None:
+    locks = AsyncLocks(redis.asyncio.Redis(host=HOST, port=server.port), ttl=LONG)
+    await asyncio.to_thread(asyncio.run, locks.acquire("k"))
+    await locks.close()
+    assert not calls(server, "set")
+
+
 @pytest.mark.parametrize("library", LIBRARIES)
 async def test_a_pipeline_gets_no_extra_command(library: Any, server: Server) -> None:
     pipeline = kind(library)(host=HOST, port=server.port).pipeline()

@@ -2,6 +2,7 @@
 
 import inspect
 import os
+import threading
 from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
@@ -64,7 +65,8 @@ class Look:
         if not self._connector.is_async:
             # On a single connection, the program could get the package's reply. valkey-py has no mutex for it.
             return not connection or (hasattr(client, "single_connection_lock") and connection.pid == os.getpid())
-        if self._connector.pid != os.getpid():  # A pool for asyncio hands out the connections of the parent process.
+        # A pool for asyncio would hand out the connections of the parent process, or of another thread's loop.
+        if self._connector.pid != os.getpid() or threading.current_thread() is not threading.main_thread():
             return False
         # A new single connection, or those of a cluster, would stay bound to this loop.
         if self._connector.is_cluster:  # Only a subclass can differ from its options.
