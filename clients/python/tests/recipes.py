@@ -19,10 +19,6 @@ EXAMPLES = ROOT / "examples/python"
 each_fault = pytest.mark.parametrize("fault", ["kill before", "kill after", "lost request", "lost reply"])
 
 
-def count_calls(server: Server, command: str) -> int:
-    return int(server.call("INFO", "commandstats").get(f"cmdstat_{command}", {}).get("calls", 0))
-
-
 def environment(redis_port: int, **variables: str) -> dict[str, str]:
     path = os.pathsep.join([str(EXAMPLES), *os.environ.get("PYTHONPATH", "").split(os.pathsep)])
     return {**os.environ, "PYTHONPATH": path, "REDIS_URL": f"redis://{HOST}:{redis_port}", **variables}

@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from recipes import count_calls, environment, post, python, service
+from recipes import environment, post, python, service
 from servers import ROOT, Server, eventually
 from setups import HOST, Sentinel, Single
+from test_places import calls
 
 MOVING = ROOT / "docs/MOVING.md"
 
@@ -49,7 +50,7 @@ app.conf.update({settings}, redbeat_lock_timeout=30, beat_max_loop_interval=0.1)
     with service("celery -A tasks beat -S redbeat.RedBeatScheduler", cwd=tmp_path):
         eventually("RedBeat takes its lock", lambda: server.call("EXISTS", "redbeat::lock"))
         assert server.call("TYPE", "redbeat::lock") == "redislock"
-        eventually("it extends the lock", lambda: count_calls(server, "lock.extend") >= 3)
+        eventually("it extends the lock", lambda: calls(server, "lock.extend") >= 3)
         [holder] = server.call("LOCK.INFO", "redbeat::lock")["held-by"]
         assert holder["ttl-ms"] <= 30_000, "the lease does not grow"
 

@@ -17,10 +17,11 @@ import psycopg
 import pytest
 import redis
 from proxy import Proxy, Refusals
-from recipes import Trap, count_calls, each_fault, environment, kill, post, python, service
+from recipes import Trap, each_fault, environment, kill, post, python, service
 from replies import SENTENCES
 from servers import PATIENCE_S, Server
 from setups import HOST, Sentinel, Single
+from test_places import calls
 
 import redislock
 
@@ -166,4 +167,4 @@ def test_fastapi_confirms_the_seat_of_a_guest_who_asks_again(setup: Single, serv
         else:
             assert first.result() == 503
         assert [post(listener, f"/seats/1?guest={guest}") for guest in ("alice", "bob")] == [200, 409]
-    assert (server.call("GET", "seat:{1}:guest"), count_calls(server, "lock.commit")) == ("alice", 1)
+    assert (server.call("GET", "seat:{1}:guest"), calls(server, "lock.commit")) == ("alice", 1)
