@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { mock } from 'node:test';
 import { Redis } from 'ioredis';
+import { createClient } from 'redis';
 import { Locks, LostError } from 'redis-lock-client';
 import { connect, host, ignore, type Target } from './clients';
 import { eventually, LONG, type Scene, suite } from './scene';
@@ -70,4 +71,31 @@ suite('the probe with ioredis', {
     await new Locks(client).using('k', ignore);
     assert.equal(client.status, 'wait');
   },
+
+  async 'a client that waits for a frozen sentinel can still quit'(scene) {
+    const monitor = `sentinel monitor main ${host} ${(await scene.server()).port} 2`;
+    const [frozen, sound] = await Promise.all([scene.bareServer(monitor), scene.bareServer(monitor)]);
+    frozen.program.child.kill('SIGSTOP');
+    const client = new Redis({ name: 'main', sentinels: [frozen, sound].map(({ port }) => ({ host, port })) });
+    scene.cleanups.push(() => client.disconnect());
+    await new Locks(client).using('k', ignore);
+    await client.quit();
+  },
 }, ['ioredis']);
+
+suite('the probe with node-redis', {
+  async 'a client that waits to reconnect can still close'(scene) {
+    const { port, redis } = await scene.server();
+    const client = createClient({ socket: { host, port, reconnectStrategy: () => 1500 } });
+    await client.connect();
+    // Its first attempt comes at once, and must fail.
+    let isRefused = false;
+    client.on('error', (error: Error) => (isRefused ||= error.message.startsWith('NOAUTH')));
+    await redis.config('SET', 'requirepass', 'pw');
+    await redis.call('CLIENT', 'KILL', 'TYPE', 'normal');
+    await eventually('the client is refused', () => isRefused);
+    await redis.config('SET', 'requirepass', '');
+    await new Locks(client).using('k', ignore);
+    await client.close();
+  },
+}, ['node-redis']);
