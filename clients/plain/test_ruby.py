@@ -116,8 +116,14 @@ def test_only_an_exception_or_a_kill_skips_the_last_check(site: Site, holder: Ho
         ]
         ways.each {{ |way| p way.call(-> {{}}), (way.call(method(:lose)) rescue $!.class) }}
         p((locks.hold("k") {{ lose; raise IndexError }} rescue $!.class))
-        p Thread.new {{ locks.hold("k") {{ lose; Thread.current.kill }} rescue "survived" }}.value"""
-    assert with_locks(holder, site.server.port, code) == ["7", "RedisLock::Lost"] * 5 + ["IndexError", "nil"]
+        p Thread.new {{ locks.hold("k") {{ lose; Thread.current.kill }} rescue "survived" }}.value
+        Thread.new do
+          Thread.current.kill
+        ensure
+          p((locks.hold("k") {{ lose }} rescue $!.class))
+        end.join"""
+    lost = "RedisLock::Lost"
+    assert with_locks(holder, site.server.port, code) == ["7", lost] * 5 + ["IndexError", "nil", lost]
 
 
 def test_an_invalid_address_shows_no_password(holder: Holder) -> None:
