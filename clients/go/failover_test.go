@@ -285,8 +285,7 @@ func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 		})
 	}
 	check(t, next.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
-	logger, logged := logFile(t)
-	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
+	locks := closing(t, redislock.NewFailover(failoverTo(listed), redislock.WithWait(0)))
 	eventually(t, "the new master refuses the lock", func() bool {
 		return errors.Is(locks.Do(t.Context(), "key", nothing), redislock.ErrTaken)
 	})
@@ -294,9 +293,6 @@ func TestNewFailoverDiscoversTheOtherSentinelsOfOneAddress(t *testing.T) {
 	listed.kill()
 	announce(t, sound, old)
 	eventually(t, "the discovered sentinel is enough", func() bool { return locks.Do(t.Context(), "key", nothing) == nil })
-	if count := logged("cut off"); count != 0 {
-		t.Error(count, " warnings")
-	}
 }
 
 func TestNewFailoverIgnoresAnotherGroupAtAnAnnouncedAddress(t *testing.T) {
@@ -308,13 +304,12 @@ func TestNewFailoverIgnoresAnotherGroupAtAnAnnouncedAddress(t *testing.T) {
 	check(t, stranger.Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err())
 	listed := startSentinel(t, own, knows(stranger, "b"), knows(third, "c"))
 	check(t, own.Do(t.Context(), "LOCK.ACQUIRE", "key", "other", 600_000).Err())
-	logger, logged := logFile(t)
-	locks := closing(t, redislock.NewFailover(failoverTo(listed), logger, redislock.WithWait(0)))
-	eventually(t, "the package warns of its lone sentinel", func() bool {
+	locks := closing(t, redislock.NewFailover(failoverTo(listed), redislock.WithWait(0)))
+	eventually(t, "the package has left the other group's sentinel", func() bool {
 		if locks.Do(t.Context(), "key", nothing) == nil {
 			t.Fatal("the lock has a second holder")
 		}
-		return logged("cut off") == 1
+		return locks.HasRejectedASentinel()
 	})
 	if err := locks.Do(t.Context(), "key", nothing); !errors.Is(err, redislock.ErrTaken) {
 		t.Fatal(err)
