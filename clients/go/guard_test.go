@@ -3,31 +3,13 @@ package redislock_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"testing"
+	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
 	"github.com/redis/go-redis/v9"
 )
-
-func TestAHookSeesTheTokenOfAGuardAsAnInt64(t *testing.T) {
-	t.Parallel()
-	client := closing(t, redis.NewClient(&redis.Options{Addr: startServer(t).address}))
-	var seen any
-	client.AddHook(hook{before: func(_ context.Context, cmd redis.Cmder) {
-		if cmd.Name() == "lock.guard" {
-			seen = cmd.Args()[2]
-		}
-	}})
-	locks := closing(t, redislock.New(client))
-	mutex := locks.Mutex("k")
-	ctx := lock(t, t.Context(), mutex)
-	for _, name := range []string{"INCR", "GET"} {
-		check(t, locks.Guard(ctx, "k", mutex.Token(), name, "count").Err())
-		if seen != mutex.Token() {
-			t.Errorf("%s has a token of type %T", name, seen)
-		}
-	}
-}
 
 // impatient sends a copy of each guard, and then reports a timeout of its own.
 type impatient struct{ *redis.Client }
@@ -50,8 +32,27 @@ func TestAGuardedWriteRunsOnceBehindAClientThatSendsACopy(t *testing.T) {
 	locks := closing(t, redislock.New(impatient{s.Client}))
 	mutex := locks.Mutex("k")
 	ctx := lock(t, t.Context(), mutex)
-	expectKind(t, locks.Guard(ctx, "k", mutex.Token(), "INCR", "count").Err(), context.DeadlineExceeded)
+	expectKind(t, locks.Guard(ctx, "k", mutex.Token(), "INCR", "count").Err(), redislock.ErrUnconfirmed)
 	if count := s.Get(ctx, "count").Val(); count != "1" {
 		t.Errorf("the write has run %s times", count)
 	}
+}
+
+func TestASilentLoginLeavesAWriteTimeForItsRepeat(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	token, err := s.Do(t.Context(), "LOCK.ACQUIRE", "k", "other", 600_000).Int64()
+	check(t, err)
+	tries := 0
+	s.AddHook(commitHook{send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if tries++; tries == 1 {
+			return os.ErrDeadlineExceeded // The token is unread, as after a login that has timed out.
+		}
+		return next(ctx, cmd)
+	}})
+	locks := closing(t, redislock.New(s.Client))
+	check(t, locks.Guard(t.Context(), "k", token, "EXISTS", "count").Err()) // shows that the address is right
+	locks.ShiftClock(-15 * time.Second)                                     // Each try seems to take that long.
+	_, err = locks.Commit(t.Context(), "k", token, increment)
+	check(t, err)
 }

@@ -20,8 +20,8 @@ const maxName = 200
 // owner is the name that a lock and the locks inside it share, so that the server finds deadlocks.
 type owner struct {
 	name        string
-	isUnsettled atomic.Bool  // a commit is unconfirmed or halted, and no guard or commit has worked since
-	commits     atomic.Int64 // those of all its locks that are under way
+	isUnsettled atomic.Bool  // a write is unconfirmed or halted, and no guard or commit has worked since
+	writes      atomic.Int64 // those of all its locks that are under way
 
 	mu       sync.Mutex
 	requests int // those that wait or hold

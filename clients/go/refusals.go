@@ -14,10 +14,18 @@ var refusals = strings.Split(`
 	ERR unknown command, ERR value is not an integer, ERR wrong number of arguments
 `, ",")
 
-// provesNotRun reports whether the error of a commit is one of the refusals.
+// provesNotRun reports whether the error of a write is one of the refusals.
 func provesNotRun(err error) bool {
 	text := replyText(err) + " "
 	return slices.ContainsFunc(refusals, func(start string) bool {
 		return strings.HasPrefix(text, strings.TrimSpace(start)+" ")
 	})
+}
+
+// commandErrors has the codes with which the command of a guarded write fails. A commit gets HALTED in their place.
+var commandErrors = []string{"BUSYGROUP", "BUSYKEY", "ERR", "INVALIDOBJ", "NOGROUP", "WRONGTYPE"}
+
+// isOfCommand reports whether the error of a guarded write is that of its command.
+func isOfCommand(err error) bool {
+	return slices.Contains(commandErrors, code(err)) && !strings.HasPrefix(replyText(err), "ERR internal error")
 }
