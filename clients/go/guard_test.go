@@ -52,7 +52,7 @@ func TestASilentLoginLeavesAWriteTimeForItsRepeat(t *testing.T) {
 	}})
 	locks := closing(t, redislock.New(s.Client))
 	check(t, locks.Guard(t.Context(), "k", token, "EXISTS", "count").Err()) // shows that the address is right
-	locks.ShiftClock(-15 * time.Second)                                     // Each try seems to take that long.
+	locks.ShiftableClock()(-15 * time.Second)                               // Each try seems to take that long.
 	_, err = locks.Commit(t.Context(), "k", token, increment)
 	check(t, err)
 }

@@ -50,6 +50,41 @@ func TestALossIsStillEqualToErrLost(t *testing.T) {
 	expectError(t, redislock.Cause(inner), "the lock was lost: the server no longer has it")
 }
 
+func TestEachQuestionAfterAPauseReadsTheClock(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	for name, isOver := range map[string]func(context.Context) bool{
+		"Err":           func(ctx context.Context) bool { return ctx.Err() != nil },
+		"context.Cause": func(ctx context.Context) bool { return context.Cause(ctx) == redislock.ErrLost },
+		"Cause":         func(ctx context.Context) bool { return errors.Is(redislock.Cause(ctx), redislock.ErrLost) },
+		"a new child": func(ctx context.Context) bool {
+			child, cancel := context.WithCancel(ctx)
+			defer cancel()
+			return child.Err() != nil
+		},
+		"Done": func(ctx context.Context) bool {
+			select {
+			case <-ctx.Done():
+				return true
+			default:
+				return false
+			}
+		},
+	} {
+		logger, _ := logFile(t)
+		locks := closing(t, redislock.New(s.Client, logger, longLease))
+		pause := locks.ShiftableClock()
+		outer, inner := locks.Mutex(name), locks.Mutex("inside "+name, redislock.WithTTL(10*time.Hour))
+		work := lock(t, lock(t, t.Context(), outer), inner)
+		pause(2 * time.Hour)
+		if !isOver(work) {
+			t.Error(name, " misses the loss")
+		}
+		check(t, inner.Unlock())
+		expectKind(t, outer.Unlock(), redislock.ErrLost)
+	}
+}
+
 // This test is not parallel, because it looks at all goroutines. Earlier tests may have left some.
 func TestCloseEndsWaitsHoldsAndGoroutines(t *testing.T) {
 	s := startServer(t)

@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"context"
+	"fmt"
 	"slices"
 )
 
@@ -13,10 +14,32 @@ func innermost(ctx context.Context) *lease {
 	return l
 }
 
+// workContext is the context of a lease. It has the channel of the context inside, so its children need no goroutine.
+type workContext struct {
+	context.Context
+	lease *lease
+}
+
+func (c workContext) Done() <-chan struct{} {
+	c.readClock()
+	return c.Context.Done()
+}
+
+func (c workContext) Err() error {
+	c.readClock()
+	return c.Context.Err()
+}
+
+func (c workContext) readClock() {
+	for l := c.lease; l != nil; l = l.outer {
+		l.isOverdue()
+	}
+}
+
 // enclosing returns those leases of a context and a client that have not ended, from the innermost outwards.
 func enclosing(ctx context.Context, client *Client) (leases []*lease) {
 	for l := innermost(ctx); l != nil; l = l.outer {
-		if l.client == client && !l.ended.Load() && l.loss.Load() == nil {
+		if l.client == client && !l.ended.Load() && !l.isLost() {
 			leases = append(leases, l)
 		}
 	}
@@ -29,6 +52,9 @@ func Cause(ctx context.Context) error {
 	for l := innermost(ctx); l != nil; l = l.outer {
 		if loss := l.loss.Load(); loss != nil {
 			return *loss
+		}
+		if l.isOverdue() {
+			return fmt.Errorf("%w: %s", ErrLost, expired)
 		}
 	}
 	return context.Cause(ctx)
