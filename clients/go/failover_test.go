@@ -145,37 +145,6 @@ func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
 	}
 }
 
-func TestNewFailoverDoesNotWarnThatAReplacedMasterLacksTheLock(t *testing.T) {
-	t.Parallel()
-	ctx := t.Context()
-	old, next := startServer(t), startServer(t)
-	sentinel := startSentinel(t, old)
-	options := failoverTo(sentinel)
-	options.ReadTimeout = time.Minute
-	logger, logged := logFile(t)
-	locks := closing(t, redislock.NewFailover(options, logger, redislock.WithTTL(15*time.Second)))
-	held := lock(t, ctx, locks.Mutex("key"))
-	check(t, next.Restore(ctx, "key", time.Hour, old.Dump(ctx, "key").Val()).Err())
-	check(t, old.Do(ctx, "CLIENT", "PAUSE", 60_000, "WRITE").Err())
-	eventually(t, "an extension is paused", func() bool {
-		return strings.Contains(old.ClientList(ctx).Val(), "cmd=lock.extend")
-	})
-	announce(t, sentinel, next)
-	eventually(t, "the package has moved", func() bool {
-		return strings.Contains(next.Info(ctx, "commandstats").Val(), "lock.extend")
-	})
-	_, err := old.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-		pipe.ClientUnpause(ctx)
-		pipe.Del(ctx, "key") // This runs before the paused extension.
-		return nil
-	})
-	check(t, err)
-	time.Sleep(time.Second) // for a warning, which comes from another goroutine
-	if held.Err() != nil || logged(disagreement) > 0 {
-		t.Error(context.Cause(held), " with ", logged(disagreement), " warnings")
-	}
-}
-
 // The tokens come from another process, so the Client has had no success yet. go-redis sends a part of the long key
 // before it reads the token.
 func TestNewFailoverMovesTheWritesThatWaitInALogin(t *testing.T) {

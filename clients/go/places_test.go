@@ -8,12 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
 	"github.com/redis/go-redis/v9"
 )
-
-const disagreement = "two connections disagree"
 
 // place is where a program's own commands go. The decoy is where they would go without the program's set-up.
 type place struct {
@@ -72,8 +71,8 @@ func (p *place) openFailover(announced *server, options redis.FailoverOptions) *
 // ways has the ways in which go-redis lets a program change the address, the database or the keys.
 var ways = []struct {
 	name    string
-	warning string // "" if all commands follow
-	polls   bool   // waiters have no subscription, or do not block
+	differs bool // the package's own connections lead to another place
+	polls   bool // waiters have no subscription, or do not block
 	open    func(p *place) *redislock.Client
 }{
 	{name: "Dialer", open: func(p *place) *redislock.Client {
@@ -100,10 +99,10 @@ var ways = []struct {
 		client := redis.NewClient(&redis.Options{Addr: p.decoy.address})
 		return p.open(struct{ *redis.Client }{client}, hook{address: p.real.address})
 	}},
-	{name: "DialHook", warning: disagreement, open: func(p *place) *redislock.Client {
+	{name: "DialHook", differs: true, open: func(p *place) *redislock.Client {
 		return p.open(redis.NewClient(&redis.Options{Addr: p.decoy.address}), hook{address: p.real.address})
 	}},
-	{name: "later SELECT", warning: disagreement, open: func(p *place) *redislock.Client {
+	{name: "later SELECT", differs: true, open: func(p *place) *redislock.Client {
 		client := redis.NewClient(&redis.Options{Addr: p.real.address, PoolSize: 1})
 		check(p.T, client.Do(p.Context(), "SELECT", p.inDatabase()).Err())
 		return p.open(client)
@@ -140,7 +139,7 @@ var ways = []struct {
 		}
 		return p.open(redis.NewClusterClient(&redis.ClusterOptions{Addrs: p.behindNAT(), ClusterSlots: slots}))
 	}},
-	{name: "cluster with a DialHook for its nodes", warning: disagreement, open: func(p *place) *redislock.Client {
+	{name: "cluster with a DialHook for its nodes", differs: true, open: func(p *place) *redislock.Client {
 		cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: p.behindNAT()})
 		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(hook{address: p.real.address}) })
 		return p.open(cluster)
@@ -151,7 +150,7 @@ var ways = []struct {
 		p.prefix = "app:"
 		return p.open(cluster, processHook(renameInPlace))
 	}},
-	{name: "cluster with a ProcessHook that restores the key", warning: disagreement, open: func(p *place) *redislock.Client {
+	{name: "cluster with a ProcessHook that restores the key", differs: true, open: func(p *place) *redislock.Client {
 		var cluster *redis.ClusterClient
 		p.real, cluster = startCluster(p.T)
 		p.prefix = "app:"
@@ -159,7 +158,7 @@ var ways = []struct {
 	}},
 }
 
-func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
+func TestAllCommandsFollowTheClient(t *testing.T) {
 	t.Parallel()
 	for _, way := range ways {
 		t.Run(way.name, func(t *testing.T) {
@@ -169,7 +168,7 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 			locks := closing(t, way.open(p))
 			locks.SetSecondOpinionTimeout(ttl)
 			key, count := p.prefix+"{key}", p.prefix+"{key}:count"
-			mustBlock := way.warning == "" && !way.polls
+			mustBlock := !way.differs && !way.polls
 			waitAsNext(t, locks, p.real, key, func() bool {
 				return p.real.lockInfo(t, key)["waiters"] == int64(1) && (!mustBlock || p.real.isBlocking(t))
 			})
@@ -179,9 +178,6 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 			ctx := lock(t, t.Context(), mutex)
 			before := p.real.calls(t, "lock.extend")
 			eventually(t, "the lease is extended", func() bool { return p.real.calls(t, "lock.extend") >= before+2 })
-			if way.warning != "" { // After the release, both connections would agree.
-				eventually(t, "the package warns", func() bool { return logged(way.warning) > 0 })
-			}
 			check(t, locks.Guard(ctx, "{key}", mutex.Token(), "INCR", count).Err())
 			_, err := locks.Commit(ctx, "{key}", mutex.Token(), [][]any{{"INCR", count}})
 			check(t, err)
@@ -191,13 +187,10 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 			if counted := p.real.Get(t.Context(), count).Val(); counted != "2" {
 				t.Errorf("two writes have counted to %q", counted)
 			}
-			if way.warning != "" {
-				if warnings := logged(way.warning); warnings != 1 {
-					t.Error(warnings, " warnings")
-				}
+			if way.differs {
 				return
 			}
-			if warnings := logged(disagreement) + logged("could not be extended"); warnings > 0 {
+			if warnings := logged("could not be extended"); warnings > 0 {
 				t.Error(warnings, " warnings")
 			}
 			if stats := p.decoy.Info(t.Context(), "commandstats").Val(); strings.Contains(stats, "cmdstat_lock.") {
@@ -207,19 +200,18 @@ func TestAllCommandsFollowTheClientOrThePackageWarns(t *testing.T) {
 	}
 }
 
-// A hook that keeps locks under a prefix of their own is no mistake, so this gives no warning.
-func TestAHookThatPrefixesOnlyTheLockLeavesTheKeysOfAWrite(t *testing.T) {
+func TestASlowClientOverrulesAPoolThatItHasRefutedBefore(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
-	client.AddHook(processHook(renameInPlace))
-	logger, logged := logFile(t)
-	locks := closing(t, redislock.New(client, logger, longLease))
-	check(t, locks.Do(t.Context(), "key", func(ctx context.Context, token int64) error {
-		_, err := locks.Commit(ctx, "key", token, [][]any{{"INCR", "count"}, {"INCR", "app:count"}})
-		return err
-	}))
-	if count := s.Exists(t.Context(), "count", "app:count").Val(); count != 2 || logged("prefix") > 0 {
-		t.Error(count, " keys, and ", logged("prefix"), " warnings")
+	s, decoy := startServer(t), startServer(t)
+	client := closing(t, redis.NewClient(&redis.Options{Addr: decoy.address}))
+	client.AddHook(hook{address: s.address})
+	locks := closing(t, redislock.New(client, redislock.WithTTL(ttl)))
+	for _, patience := range []time.Duration{ttl, 0} {
+		locks.SetSecondOpinionTimeout(patience)
+		check(t, locks.Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
+			enough := s.calls(t, "lock.extend") + 1
+			eventually(t, "the lease is extended", func() bool { return ctx.Err() != nil || s.calls(t, "lock.extend") >= enough })
+			return nil
+		}))
 	}
 }

@@ -75,8 +75,6 @@ func TestEachKindOfClientAndKeyGetsMessages(t *testing.T) {
 	expectMessage(t, node, node.Client, "key", "SHARDCHANNELS") // This client does not know of the cluster.
 
 	s := startServer(t)
-	ring := closing(t, redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"only": s.address}}))
-	expectMessage(t, s, ring, "key", "CHANNELS")
 	slots := func(context.Context) ([]redis.ClusterSlot, error) { // as in NewFailoverClusterClient
 		return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: s.address}}}}, nil
 	}

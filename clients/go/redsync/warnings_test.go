@@ -110,17 +110,14 @@ type multiDB struct{ *redis.Client }
 
 func (multiDB) ActiveDatabaseID() int { return 0 }
 
-func TestNewPoolWarnsOnceOfAClientThatMovesKeys(t *testing.T) {
-	logged := captureLog(t)
+func TestNewPoolRefusesAClientThatMovesKeys(t *testing.T) {
 	s := startServer(t)
 	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"only": s.Options().Addr}})
 	defer ring.Close()
-	for warnings, client := range []redis.UniversalClient{s.Client, ring, multiDB{s.Client}} {
-		for range 2 {
-			unlock(t, lock(t, redsync.New(direct.NewPool(client)).NewMutex("key", patient)))
-		}
-		if count := logged("two holders"); count != warnings {
-			t.Errorf("after %T, there are %d warnings", client, count)
+	for _, client := range []redis.UniversalClient{ring, multiDB{s.Client}} {
+		err := redsync.New(direct.NewPool(client)).NewMutex("key", patient).TryLock()
+		if err == nil || !strings.Contains(err.Error(), "make a pool for each server") {
+			t.Errorf("%T: %v", client, err)
 		}
 	}
 }

@@ -4,31 +4,31 @@ package goredis
 
 import (
 	"context"
-	"log/slog"
-	"sync"
+	"errors"
 
 	pools "github.com/go-redsync/redsync/v4/redis"
 	upstream "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 )
 
-// Some programs make a pool for each lock.
-var warnedOfRing, warnedOfMultiDB sync.Once
+var errMovesKeys = errors.New("redsync: a Ring or a MultiDBClient moves keys when a server fails, so a lock could get " +
+	"two holders: make a pool for each server")
 
 // NewPool returns a pool that sends all commands through the client. It also works with the original redsync.
 //
-// A [redis.Ring] and a MultiDBClient move keys between servers, which can give a lock two holders. NewPool logs one
-// warning for each of these types.
+// With a [redis.Ring] or a MultiDBClient, each command fails, because these clients move keys between servers.
 func NewPool(client redis.UniversalClient) pools.Pool {
-	const risk = " moves keys when a server fails, so a lock can get two holders: make a pool for each server"
 	switch client.(type) {
-	case *redis.Ring:
-		warnedOfRing.Do(func() { slog.Warn("redsync: a Ring" + risk) })
-	case interface{ ActiveDatabaseID() int }: // a MultiDBClient, or a user's type that embeds one
-		warnedOfMultiDB.Do(func() { slog.Warn("redsync: a MultiDBClient" + risk) })
+	case interface{ SetAddrs(map[string]string) }, interface{ ActiveDatabaseID() int }: // also a type that embeds one
+		return refusingPool{}
 	}
 	return pool{upstream.NewPool(client), client}
 }
+
+type refusingPool struct{}
+
+// Get implements [pools.Pool].
+func (refusingPool) Get(context.Context) (pools.Conn, error) { return nil, errMovesKeys }
 
 type pool struct {
 	pools.Pool
