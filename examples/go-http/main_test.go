@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"io"
 	"net"
 	"net/http"
@@ -24,16 +25,21 @@ func start(t *testing.T) (*redis.Client, *httptest.Server) {
 	}
 	r := redis.NewClient(&redis.Options{Addr: address})
 	r.Del(t.Context(), "hits", "hits:lock")
-	service := httptest.NewServer(newService(address))
+	service := httptest.NewServer(newService(r))
 	t.Cleanup(service.Close)
 	return r, service
 }
 
 func increment(ctx context.Context, service *httptest.Server) (string, error) {
+	return post(ctx, service, http.Header{})
+}
+
+func post(ctx context.Context, service *httptest.Server, header http.Header) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, service.URL+"/increment", nil)
 	if err != nil {
 		return "", err
 	}
+	request.Header = header
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err
@@ -64,6 +70,57 @@ func TestTenClientsCountToAHundred(t *testing.T) {
 	}
 	if calls := r.Info(t.Context(), "commandstats").Val(); !strings.Contains(calls, "cmdstat_lock.commit:calls=100,") {
 		t.Error("not every write is a commit: ", calls)
+	}
+}
+
+// fault is a hook that replaces the way of the first commit.
+type fault struct {
+	once   sync.Once
+	strike func(send func()) error
+}
+
+func (*fault) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*fault) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (f *fault) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) (err error) {
+		if cmd.Name() == "lock.commit" {
+			f.once.Do(func() { err = f.strike(func() { _ = next(ctx, cmd) }) })
+		}
+		if err != nil {
+			return err
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestARepeatedRequestCountsOnce(t *testing.T) {
+	for name, strike := range map[string]func(send func()) error{
+		"death before the commit": func(func()) error { panic(http.ErrAbortHandler) },
+		"death after the commit": func(send func()) error {
+			send()
+			panic(http.ErrAbortHandler)
+		},
+		"lost reply": func(send func()) error {
+			send()
+			return io.EOF
+		},
+	} {
+		r, service := start(t)
+		r.AddHook(&fault{strike: strike})
+		header := http.Header{"Idempotency-Key": {rand.Text()}}
+		for try := range 3 {
+			reply, _ := post(t.Context(), service, header)
+			if isAnswered := reply == "1"; isAnswered != (try > 0) {
+				t.Errorf("%s: try %d has the reply %q", name, try, reply)
+			}
+		}
+		if hits := r.Get(t.Context(), "hits").Val(); hits != "1" {
+			t.Errorf("%s: the counter is %s", name, hits)
+		}
 	}
 }
 
