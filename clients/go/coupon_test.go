@@ -35,13 +35,13 @@ func expectOnlyAliceWon(t *testing.T, s *server, stock string) {
 func aroundFirstCommit(t *testing.T, s *server, around func(send func() error) error) *redislock.Client {
 	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
 	var commits atomic.Int64
-	client.AddHook(commitHook{send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	client.AddHook(onCommit(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 		send := func() error { return next(ctx, cmd) }
 		if commits.Add(1) == 1 {
 			return around(send)
 		}
 		return send()
-	}})
+	}))
 	return closing(t, redislock.New(client))
 }
 

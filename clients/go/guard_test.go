@@ -44,12 +44,12 @@ func TestASilentLoginLeavesAWriteTimeForItsRepeat(t *testing.T) {
 	token, err := s.Do(t.Context(), "LOCK.ACQUIRE", "k", "other", 600_000).Int64()
 	check(t, err)
 	tries := 0
-	s.AddHook(commitHook{send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	s.AddHook(onCommit(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 		if tries++; tries == 1 {
 			return os.ErrDeadlineExceeded // The token is unread, as after a login that has timed out.
 		}
 		return next(ctx, cmd)
-	}})
+	}))
 	locks := closing(t, redislock.New(s.Client))
 	check(t, locks.Guard(t.Context(), "k", token, "EXISTS", "count").Err()) // shows that the address is right
 	locks.ShiftableClock()(-15 * time.Second)                               // Each try seems to take that long.
