@@ -22,7 +22,7 @@ func probing(t *testing.T, client redis.UniversalClient, hooks ...redis.Hook) *r
 	for _, hook := range hooks {
 		client.AddHook(hook)
 	}
-	locks := closing(t, redislock.New(client, longLease))
+	locks := closing(t, redislock.New(client, longLease, redislock.WithWait(20*time.Second)))
 	locks.SetMaxProbeTime(time.Minute)
 	return locks
 }
