@@ -16,6 +16,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 
 @NullUnmarked
 @SuppressWarnings("LockNotBeforeTry") // The server of a test ends with its locks.
@@ -122,26 +123,25 @@ class FencedLockTest extends Scene {
     }
 
     @Test
-    void aNestedCallDoesNotRetakeALostLock() {
-        lock.lock();
-        lose();
-        for (int name = 0; name < 100; name++) locks.lock("n" + name, LONG).lock(); // causes a sweep
-        assertThrows(LockLostException.class, lock::lock);
-        assertThrows(LockLostException.class, lock::tryLock);
-        assertThrows(LockLostException.class, read::lock);
-        assertThrows(LockLostException.class, lock::unlock);
-        assertTrue(lock.tryLock());
+    void theFirstCallAfterALossThrowsAndTheNextLocks() {
+        for (Executable call : List.<Executable>of(lock::lock, lock::tryLock, read::lock)) {
+            assertTrue(lock.tryLock());
+            lose();
+            for (int name = 0; name < 100; name++) locks.lock("n" + name, LONG).lock(); // causes a sweep
+            assertThrows(LockLostException.class, call);
+            assertThrows(LockLostException.class, lock::lockAgain);
+        }
     }
 
     @Test
-    void callersThatUnlockOnlyAHeldLockCanLockAgainWhenAllHaveAsked() {
+    void theQuestionsOfANestedCallHideNoLossFromTheOuterOne() {
         lock.lock();
         lock.lock();
         lose();
         assertFalse(lock.isHeldByCurrentThread());
+        assertEquals(0, lock.getHoldCount());
+        assertThrows(LockLostException.class, lock::unlock);
         assertThrows(LockLostException.class, lock::lock);
-        assertFalse(lock.isHeldByCurrentThread());
-        assertTrue(lock.tryLock());
     }
 
     @Test

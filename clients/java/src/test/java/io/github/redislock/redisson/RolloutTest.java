@@ -238,7 +238,7 @@ class RolloutTest {
             SERVER.redis().del(key);
             eventually("the holder hears of it", () -> !lock.isHeldByCurrentThread());
             expectFree();
-            assertFalse(lock.isHeldByCurrentThread()); // The outer caller asks too.
+            if (key.equals(OUR_KEY)) assertThrows(RedisException.class, lock::lock); // for the outer caller
 
             lock.lock();
             SERVER.redis().del(key);
