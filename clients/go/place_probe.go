@@ -9,12 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	// maxProbeTime is how long the probe may delay the first lock.
-	maxProbeTime = time.Second
-	// probeKeyTime is how long a key with PX 1 can last. The next probe must not take it for the lock.
-	probeKeyTime = 3 * time.Millisecond
-)
+// maxProbeTime is how long the probe may delay the first lock.
+const maxProbeTime = time.Second
 
 var errUnseen = errors.New("redislock: your client does not see the lock")
 
@@ -79,7 +75,6 @@ func (r *request) runProbe(p *placeProbe, token int64, limit time.Duration) {
 			if !r.clientMissesKey(ctx) || !r.isLiveWithoutHooks(ctx, token) {
 				return lockReply{}
 			}
-			time.Sleep(probeKeyTime)
 		}
 		return lockReply{err: errUnseen}
 	}))
@@ -93,8 +88,9 @@ func (r *request) runProbe(p *placeProbe, token int64, limit time.Duration) {
 // clientMissesKey asks with a write, because that reaches the master, and passes any cache.
 func (r *request) clientMissesKey(ctx context.Context) bool {
 	defer func() { _ = recover() }() // A mock may implement only Process.
-	wasMissing, err := r.client.redis.SetNX(ctx, r.keys[0], 0, time.Millisecond).Result()
-	return wasMissing && err == nil
+	// The expiry has passed, so nobody sees the value. Another probe would take it for the lock.
+	reply, err := r.client.redis.SetArgs(ctx, r.keys[0], 0, redis.SetArgs{Mode: "NX", ExpireAt: time.UnixMilli(1)}).Result()
+	return reply == "OK" && err == nil
 }
 
 // isLiveWithoutHooks looks for the lock where the options say. It may have been lost meanwhile. And a hook may keep only

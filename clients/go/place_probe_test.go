@@ -34,8 +34,8 @@ func (s *server) connect(t *testing.T) *redis.Client {
 // prefixing renames keys outside Process.
 type prefixing struct{ *redis.Client }
 
-func (p prefixing) SetNX(ctx context.Context, key string, value any, ttl time.Duration) *redis.BoolCmd {
-	return p.Client.SetNX(ctx, "app:"+key, value, ttl)
+func (p prefixing) SetArgs(ctx context.Context, key string, value any, args redis.SetArgs) *redis.StatusCmd {
+	return p.Client.SetArgs(ctx, "app:"+key, value, args)
 }
 
 func TestAClientThatMissesTheLockIsRefused(t *testing.T) {
@@ -43,7 +43,13 @@ func TestAClientThatMissesTheLockIsRefused(t *testing.T) {
 	s, other := startServer(t), startServer(t)
 	node, cluster := startCluster(t)
 	failover := closing(t, redis.NewFailoverClient(failoverTo(startSentinel(t, s))))
-	toOther := func(ctx context.Context, cmd redis.Cmder, _ redis.ProcessHook) error { return other.Process(ctx, cmd) }
+	toOther := func(ctx context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
+		_, err := other.TxPipelined(ctx, func(both redis.Pipeliner) error {
+			both.Do(ctx, cmd.Args()...) // The probe of another Client comes just before.
+			return both.Process(ctx, cmd)
+		})
+		return err
+	}
 	for name, locks := range map[string]*redislock.Client{
 		"renaming hook": probing(t, s.connect(t), onSet(renameInPlace)),
 		"routing hook":  probing(t, s.connect(t), onSet(toOther)),
