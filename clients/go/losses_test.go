@@ -85,6 +85,16 @@ func TestEachQuestionAfterAPauseReadsTheClock(t *testing.T) {
 	}
 }
 
+func TestCauseNamesAtMostBeforeTheExtenderHasWoken(t *testing.T) {
+	t.Parallel()
+	logger, _ := logFile(t)
+	locks := closing(t, redislock.New(startServer(t).Client, logger, longLease, redislock.WithAtMost(time.Hour)))
+	pause := locks.ShiftableClock()
+	work := lock(t, t.Context(), locks.Mutex("k"))
+	pause(time.Hour)
+	expectError(t, redislock.Cause(work), "at most 1h")
+}
+
 // This test is not parallel, because it looks at all goroutines. Earlier tests may have left some.
 func TestCloseEndsWaitsHoldsAndGoroutines(t *testing.T) {
 	s := startServer(t)

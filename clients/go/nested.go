@@ -54,7 +54,7 @@ func Cause(ctx context.Context) error {
 			return *loss
 		}
 		if l.isOverdue() {
-			return fmt.Errorf("%w: %s", ErrLost, expired)
+			return fmt.Errorf("%w: %s", ErrLost, l.expiry())
 		}
 	}
 	return context.Cause(ctx)
