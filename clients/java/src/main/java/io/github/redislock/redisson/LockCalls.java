@@ -56,8 +56,12 @@ record LockCalls(String name, FencedLock lock) implements Proxies.Handler {
             // The server does not know that a writer has entered the read lock, and callers ask this before they
             // unlock.
             case "isLocked" -> lock.isLocked() || lock.isHeldByCurrentThread();
-            // The write lock must not free the readers, nor the read lock the writer.
-            case "forceUnlock" -> lock.isLocked() && lock.forceUnlock();
+            case "forceUnlock" -> {
+                // The write lock must not free the readers, nor the read lock the writer.
+                if (lock.isLocked()) yield lock.forceUnlock();
+                lock.getHoldCount(); // A holder that has lost the lock then needs no unlock.
+                yield false;
+            }
             case "newCondition" -> lock.newCondition();
             case "remainTimeToLive" -> {
                 long rest = lock.remaining().toMillis();
