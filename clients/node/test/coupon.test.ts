@@ -1,11 +1,9 @@
 // Runs examples/coupon.ts.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { type AddressInfo, createConnection, createServer } from 'node:net';
 import { HaltedError, type Locks, type Options, type Work } from 'redis-lock-client';
-import { host, ignore } from './clients';
-import { eventually, type Scene, type Server, suite } from './scene';
+import { eventually, type Server, suite } from './scene';
+import { Trap } from './trap';
 
 interface Example {
   claim: (locks: Locks, user: string) => Promise<boolean>;
@@ -16,22 +14,6 @@ async function claim(locks: Locks, user: string): Promise<boolean> {
   return example.claim(locks, user);
 }
 
-/** Returns the port of a proxy that closes its connection in place of the reply to the first commit. */
-async function losingOneReply(scene: Scene, server: Server): Promise<number> {
-  let commits = 0;
-  const proxy = createServer((near) => {
-    const far = createConnection(server.port, host).on('error', ignore);
-    scene.cleanups.push(() => near.destroy(), () => far.destroy());
-    near.on('error', ignore).on('data', (data) => {
-      if (data.includes('LOCK.COMMIT') && ++commits === 1) far.unpipe().once('data', () => near.destroy()).resume();
-    });
-    near.pipe(far).pipe(near);
-  });
-  scene.cleanups.push(() => proxy.close());
-  await once(proxy.listen(0, host), 'listening');
-  return (proxy.address() as AddressInfo).port;
-}
-
 /** While this is above 0, the server replies NOREPLICAS to requests and commits. */
 const demandReplicas = ({ redis }: Server, count: number) => redis.config('SET', 'min-replicas-to-write', count);
 
@@ -39,8 +21,11 @@ suite('the coupon example', {
   async 'each user wins once, and the stock stays exact after a lost reply'(scene) {
     const server = await scene.server();
     await server.redis.set('{sale}:stock', 3);
-    const locks = await scene.locks({ port: await losingOneReply(scene, server) });
+    const trap = await Trap.before(server, scene);
+    const locks = await scene.locks({ port: trap.port });
+    const lostReply = trap.catch('reply').then((breakConnection) => breakConnection());
     assert.equal(await claim(locks, 'alice'), true);
+    await lostReply;
     assert.match(await server.redis.info('commandstats'), /cmdstat_sismember:calls=2,/, 'a second try has found the winner');
     const results = await Promise.all(['alice', 'bob', 'carol', 'dave', 'erin'].map((user) => claim(locks, user)));
     assert.equal(results.filter(Boolean).length, 3);
