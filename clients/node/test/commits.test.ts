@@ -102,7 +102,7 @@ suite('commits', {
     const { token } = await locks.acquire(['a', 'b']);
     const push = (key: string, value: string) => locks.guard(key, token, 'RPUSH', 'list', value);
     await push('a', 'first');
-    // So many guards are a backlog, which a command of another lock would pass on a second connection.
+    // These guards fill a connection. If the package took the keys for two locks, it would open another and reorder them.
     const calls = numbers(100).map((number) => push(Number(number) % 20 < 10 ? 'a' : 'b', number));
     await Promise.all(calls);
     assert.deepEqual(await redis.lrange('list', 1, -1), numbers(100));
