@@ -76,6 +76,19 @@ impl<'call> Arguments<'call> {
         self.all.get(self.next).is_some_and(|next| next.bytes() == expected)
     }
 
+    /// Reads the next argument if it is this option, in any case. Returns whether it is.
+    pub fn take(&mut self, option: &[u8]) -> bool {
+        let next = self.all.get(self.next);
+        let is_next = next.is_some_and(|word| word.bytes().eq_ignore_ascii_case(option));
+        self.next += usize::from(is_next);
+        is_next
+    }
+
+    /// Returns the arguments that have not been read.
+    pub fn rest(&self) -> &'call [Name<'call>] {
+        self.all.get(self.next..).unwrap_or_default()
+    }
+
     /// Returns the next argument, or an error if there are no more arguments.
     pub fn required(&mut self) -> Result<Name<'call>, Error> {
         let next = self.all.get(self.next).copied().ok_or_else(|| self.arity());
@@ -157,11 +170,9 @@ impl<'call> Arguments<'call> {
 
     /// Reads the option REPLICAS, if it comes next.
     pub fn replicas(&mut self) -> Result<Option<u8>, Error> {
-        let is_option = |word: &Name<'_>| word.bytes().eq_ignore_ascii_case(b"REPLICAS");
-        if !self.all.get(self.next).is_some_and(is_option) {
+        if !self.take(b"REPLICAS") {
             return Ok(None);
         }
-        self.next += 1;
         match u8::try_from(self.value("REPLICAS", "a number")?) {
             Ok(count @ 0..=2) => Ok(Some(count)),
             _ => Err(Error::Replicas),

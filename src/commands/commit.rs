@@ -1,7 +1,8 @@
 //! `LOCK.COMMIT`
 //!
 //! The server cannot undo a command, so every check comes before the first command runs. The server
-//! propagates the commands as one transaction, without LOCK.COMMIT itself.
+//! propagates the commands as one transaction, without LOCK.COMMIT itself. With RELEASE, the end of
+//! the hold and the next grant belong to that transaction.
 //!
 //! Once a command has run, the only errors are `HALTED`, `UNBLOCKED` and internal ones. Client
 //! libraries send a command again after words such as `TRYAGAIN` and `NOREPLICAS`.
@@ -10,18 +11,19 @@
 //! refusal must begin like one of those.
 
 use super::arguments::{Arguments, KEY};
+use super::dispatch::Target;
 use super::guarded::Confirmed;
 use super::{dispatch, guarded, plain, replay};
 use crate::cluster::{slot_of, unused_key_in};
 use crate::error::{Error, Guarded};
 use crate::permission::{permission, permission_at_any_size};
-use crate::server::api::{Access, OwnedName};
+use crate::server::api::{Access, OwnedName, is_write_paused};
 use crate::server::batch::Batch;
 use crate::server::call::{Invalid, Keys as KeyList, Permission};
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::state;
-use redis_lock_core::{Confirmations, Engine};
+use redis_lock_core::{Bytes, Confirmations, Engine, Event, Release, Token};
 use std::rc::Rc;
 
 pub const COMMAND: Command = Command {
@@ -38,6 +40,7 @@ pub const COMMAND: Command = Command {
     args: &[
         KEY,
         Arg::new(c"token", ArgKind::Integer),
+        Arg::option(c"RELEASE", c"release", ArgKind::Flag),
         Arg::option(c"REPLICAS", c"replicas", ArgKind::Integer).shown_as(c"n"),
         Arg { is_multiple: true, ..Arg::new(c"commands", ArgKind::Block(ONE_COMMAND)) },
     ],
@@ -66,7 +69,9 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     let mut args = Arguments::new(&COMMAND, all);
     let lock = args.required()?;
     let token = args.token()?;
+    let releases = args.take(b"RELEASE");
     let replicas = args.replicas()?;
+    let releases = releases || args.take(b"RELEASE");
     let commands = args.commands()?;
     let needed = confirmations(replicas)?;
     guarded::check_role()?;
@@ -74,6 +79,9 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     let footprint = inspect(ctx, &args, lock, &commands)?;
     if let Some(index) = ctx.first_forbidden(&commands) {
         return Err(Error::CommitPermission(index + 1));
+    }
+    if releases {
+        check_release(ctx, lock)?;
     }
     if let Some(number) = footprint.other_slot {
         return Err(Error::CommitSlot(number));
@@ -88,24 +96,56 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     }
     guarded::check_quarantine()?;
     let at = guarded::check_token(ctx, lock, token)?;
+    let owner = |engine: &Engine| Some(Bytes::from(&*engine.hold(at.lock?, token)?.owner));
+    let leaving = if releases { state::read(owner) } else { None };
     if footprint.has_write {
         guarded::count_write(at, token);
     }
 
     let batch = Rc::new(Batch::default());
     let Footprint { ref keys, has_write, .. } = footprint;
-    if let Some(needed) = needed {
-        let confirmed =
-            Confirmed { by: Guarded::Commit, needed, commands: &commands, keys, has_write };
-        if let Some(reply) = confirmed.run(ctx, &batch)? {
-            return Ok(reply);
+    let withheld = match needed {
+        Some(needed) => {
+            Confirmed { by: Guarded::Commit, needed, commands: &commands, keys, has_write }
+                .run(ctx, &batch)?
         }
+        None => None,
+    };
+    if withheld.is_none() {
+        if has_write && ctx.would_lose_reply(flags) {
+            return Err(Error::CommitBesideIndex);
+        }
+        batch.run(ctx, &commands, keys);
     }
-    if has_write && ctx.would_lose_reply(flags) {
-        return Err(Error::CommitBesideIndex);
+    if let Some(owner) = leaving {
+        // An error would tell the client that the commands have not run. The release fails only if
+        // the hold has gone meanwhile, or the engine has stopped.
+        release(ctx, lock, &owner, token).ok();
     }
-    batch.run(ctx, &commands, keys);
-    batch.reply(ctx).ok_or(Error::CommitWithheld)
+    withheld.or_else(|| batch.reply(ctx)).ok_or(Error::CommitWithheld)
+}
+
+/// Fails unless this client could send LOCK.RELEASE now. LOCK.COMMIT itself needs only the right to
+/// read the lock's key.
+fn check_release(ctx: Context<'_>, lock: Name<'_>) -> Result<(), Error> {
+    let name = OwnedName::new(b"LOCK.RELEASE");
+    // No ACL rule depends on the owner, and the server refuses an empty one.
+    let owner = OwnedName::new(b"");
+    if ctx.first_forbidden(&[&[name.name(), lock, owner.name()]]).is_some() {
+        return Err(Error::CommitReleasePermission);
+    }
+    if is_write_paused() { Err(Error::CommitReleasePaused) } else { Ok(()) }
+}
+
+/// Ends the hold, and serves the next waiter. The commit's wait for the replicas covers both.
+fn release(ctx: Context<'_>, lock: Name<'_>, owner: &[u8], token: Token) -> Result<Reply, Error> {
+    // Otherwise, the replicas would get all commands again, as leftover arguments.
+    let ctx = ctx.without_request();
+    let mut target = Target::default();
+    target.open_to_change(ctx, &[lock])?;
+    let request =
+        Release { client: None, keys: &target.keys, owner, token: Some(token), cancel: None };
+    dispatch::run(ctx, state::now(), &target, Event::Release(request), |_| {})
 }
 
 /// Returns how many replicas must confirm a commit with this value of REPLICAS, if any.

@@ -3,8 +3,11 @@
 //! No other command can run between the token check and the guarded command. The guarded command
 //! runs with the permissions of the client. Only the guarded command is propagated, not LOCK.GUARD
 //! itself. A write is a commit of one command, with its plain reply.
+//!
+//! With OWNER, a client can send a read before it knows its token. An owner can have a later hold
+//! than its client thinks, so only a token allows a write.
 
-use super::arguments::{Arguments, KEY};
+use super::arguments::{Arguments, KEY, reject_token_as_owner};
 use super::guarded::Confirmed;
 use super::{dispatch, guarded, plain, replay};
 use crate::error::{Error, Guarded};
@@ -16,7 +19,7 @@ use crate::server::client_call::NoReply;
 use crate::server::command::{Arg, ArgKind, Command, KeyUse, Keys};
 use crate::server::{Context, Name, Reply};
 use crate::state;
-use redis_lock_core::{Confirmations, Engine};
+use redis_lock_core::{Confirmations, Engine, Token};
 use std::rc::Rc;
 
 pub const COMMAND: Command = Command {
@@ -33,14 +36,24 @@ pub const COMMAND: Command = Command {
     complexity: c"That of the command, plus O(H) where H is the number of holders",
     args: &[
         KEY,
-        Arg::new(c"token", ArgKind::Integer),
+        Arg::new(
+            c"holder",
+            ArgKind::OneOf(&[
+                Arg::new(c"token", ArgKind::Integer),
+                Arg::choice(c"OWNER", c"owner", ArgKind::String),
+            ]),
+        ),
         Arg::new(c"command", ArgKind::String),
         Arg::new(c"arg", ArgKind::String).repeated(),
     ],
 };
 
-/// The number of arguments before the guarded command: LOCK.GUARD, the key and the token.
-const ARGS_BEFORE: usize = 3;
+/// How the client names its hold.
+#[derive(Clone, Copy)]
+enum Holder<'call> {
+    Token(Token),
+    Owner(&'call [u8]),
+}
 
 pub fn run(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
     guard(ctx, args).into()
@@ -49,25 +62,30 @@ pub fn run(ctx: Context<'_>, args: &[Name<'_>]) -> Reply {
 fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
     let mut args = Arguments::new(&COMMAND, all);
     let key = args.required()?;
-    let token = args.token()?;
+    let holder = match args.take(b"OWNER") {
+        true => Holder::Owner(args.owner()?),
+        false => Holder::Token(args.token()?),
+    };
+    let words = args.rest();
     let command = args.required()?;
     guarded::check_role()?;
-    let words = &all[ARGS_BEFORE..];
     let Some(access) = plain::access_of(words.iter().map(|word| word.bytes())) else {
         return Err(Error::GuardedCommand(guarded::why_not_plain(ctx, command)));
     };
     check_keys(ctx, key, words, access)?;
-    if access == Access::Write {
-        replay::check(ctx, Guarded::Guard, &[words])?;
-        guarded::check_quarantine()?;
-    }
-    let at = guarded::check_token(ctx, key, token)?;
-    if access == Access::Write {
-        guarded::count_write(at, token);
-        if state::read(Engine::confirms_commits)
-            && let Some(reply) = write_and_wait(ctx, words)?
-        {
-            return Ok(reply);
+    match (holder, access) {
+        (Holder::Owner(owner), Access::Read) => check_owner(ctx, key, owner)?,
+        (Holder::Owner(_), Access::Write) => return Err(Error::GuardedOwnerWrite),
+        (Holder::Token(token), Access::Read) => _ = guarded::check_token(ctx, key, token)?,
+        (Holder::Token(token), Access::Write) => {
+            replay::check(ctx, Guarded::Guard, &[words])?;
+            guarded::check_quarantine()?;
+            guarded::count_write(guarded::check_token(ctx, key, token)?, token);
+            if state::read(Engine::confirms_commits)
+                && let Some(reply) = write_and_wait(ctx, words)?
+            {
+                return Ok(reply);
+            }
         }
     }
     ctx.run_for_client(command, &words[1..], access).map_err(|reason| match reason {
@@ -76,6 +94,19 @@ fn guard(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         NoReply::CannotWait => Error::GuardedCannotWait,
         NoReply::Withheld => Error::GuardedWithheld,
     })
+}
+
+/// Fails unless the owner has a live hold. That is the usual fate of a waiter's read, and no sign of
+/// a lost lock. So INFO does not count it.
+fn check_owner(ctx: Context<'_>, lock: Name<'_>, owner: &[u8]) -> Result<(), Error> {
+    let target = dispatch::open(ctx, &[lock], Access::Read)?;
+    let now = state::boot_now();
+    if state::read(|engine| engine.is_held_by(now, &target.keys[0], owner)) {
+        return Ok(());
+    }
+    reject_token_as_owner(&target.keys, owner)?;
+    dispatch::check_loss_is_sure(now)?;
+    Err(Error::StaleOwner)
 }
 
 /// Returns `None` if the command has not run, and needs no replica.

@@ -196,6 +196,11 @@ impl<'call> Context<'call> {
         Self { request: Some(request), ..self }
     }
 
+    /// Returns a context whose propagated commands carry none of the client's arguments.
+    pub fn without_request(self) -> Self {
+        Self { request: None, ..self }
+    }
+
     pub(super) fn request(self) -> Option<&'call Request> {
         self.request
     }

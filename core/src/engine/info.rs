@@ -169,6 +169,11 @@ impl Engine {
         self.holds_under(at).iter().any(|hold| hold.token == token && hold.is_live(now))
     }
 
+    /// Returns whether the owner has a live hold on the key. A waiter has none.
+    pub fn is_held_by(&self, now: BootTime, at: &KeyRef<'_>, owner: &[u8]) -> bool {
+        self.holds_under(at).iter().any(|hold| hold.is_of(owner, None) && hold.is_live(now))
+    }
+
     /// Returns the lock with this handle, or `None` if the lock no longer exists.
     pub fn lock(&self, id: LockId) -> Option<&Lock> {
         self.locks.get(id)
