@@ -27,7 +27,10 @@ PROGRAM_LAG_S = 0.6
 
 
 class Campaign:
-    """Each call is one try of the recipe "Hand out coupons". This class has the loop around it."""
+    """Each call is one try of the recipe "Hand out coupons". This class has the loop around it.
+
+    Every second try uses `update`, as the recipe does. The others use guards and a commit.
+    """
 
     def __init__(self, scene: Scene, crowd: Crowd) -> None:
         self.scene, self.crowd = scene, crowd
@@ -37,7 +40,8 @@ class Campaign:
         self.errors: list[str] = []  # that the recipe does not settle
 
     def claim(self, user: str) -> None:
-        self.tries.append(self.crowd.call(self.crowd.workers[0], "k", claim=user))
+        way = "claim_in_update" if len(self.crowd.calls) % 2 else "claim"
+        self.tries.append(self.crowd.call(self.crowd.workers[0], "k", 0, **{way: user}))
 
     def step(self, claimants: int) -> None:
         while len(self.tries) < claimants:
@@ -46,7 +50,7 @@ class Campaign:
         self.crowd.tick()
         for call in [call for call in self.tries if call.outcome]:
             self.tries.remove(call)
-            user = str(call.options["claim"])
+            user = str(call.options.get("claim") or call.options["claim_in_update"])
             if re.match("unconfirmed|error.*NOREPLICAS", call.outcome):
                 self.claim(user)
             elif call.outcome != "ok":
