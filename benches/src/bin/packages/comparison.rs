@@ -19,8 +19,19 @@ impl<Round> Comparison<Round> {
 
     /// Returns our figure divided by that of another team.
     pub fn ratio(&self, team: usize, figure: Figure<Round>) -> f64 {
+        median(self.ratios(team, figure))
+    }
+
+    /// Returns a cell with that ratio, and with those of the lowest and the highest round.
+    pub fn ratio_with_range(&self, team: usize, figure: Figure<Round>) -> String {
+        let lowest = self.ratios(team, figure).fold(f64::INFINITY, f64::min);
+        let highest = self.ratios(team, figure).fold(0.0, f64::max);
+        format!("{:.2} ({lowest:.2} to {highest:.2})", self.ratio(team, figure))
+    }
+
+    fn ratios(&self, team: usize, figure: Figure<Round>) -> impl Iterator<Item = f64> {
         let rounds = self.0[OURS].iter().zip(&self.0[team]);
-        median(rounds.map(|(ours, other)| figure(ours) / figure(other)))
+        rounds.map(move |(ours, other)| figure(ours) / figure(other))
     }
 
     /// Returns our figure minus that of another team.

@@ -2,7 +2,7 @@
 
 use crate::Arguments;
 use crate::package::Package;
-use crate::service::{Load, Round, Service};
+use crate::service::{Load, Round, Service, Work};
 use crate::site::Site;
 use redis_lock_bench::{Result, median};
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn locks_per_trip(arguments: &Arguments, package: &Package, site: &Site) -> Resu
 }
 
 fn start(package: &Package, callers: u32, site: &Site) -> Result<Service> {
-    let load = Load { port: site.master().port(), callers };
+    let load = Load { port: site.master().port(), callers, work: Work::USUAL_HOLD };
     Service::start(package.worker, "ours", load, site.master())
 }
 

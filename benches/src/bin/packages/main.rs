@@ -4,10 +4,10 @@
 
 mod comparison;
 mod confirmed;
-mod crowd;
 mod held;
 mod link;
 mod package;
+mod rates;
 mod service;
 mod site;
 mod team;
@@ -25,18 +25,24 @@ struct Arguments {
     #[arg(long, default_value = "target/release/libredis_lock.so")]
     module: String,
     /// The tables to print
-    #[arg(long, value_delimiter = ',', default_value = "turns,free,crowd,confirmed,held")]
+    #[arg(long, value_delimiter = ',', default_value = "jobs,turns,free,crowd,confirmed,held")]
     tables: Vec<Topic>,
     /// Measure only the languages whose name contains this text, such as go
     #[arg(long, default_value = "")]
     only: String,
-    /// turns, free, crowd: the number of rounds. The results are medians.
+    /// jobs, turns, free, crowd: the number of replicas, on loopback
+    #[arg(long, default_value_t = 0)]
+    replicas: usize,
+    /// jobs, turns, crowd: multiplies the number of callers
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=20))]
+    scale: u32,
+    /// jobs, turns, free, crowd: the number of rounds. The results are medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// turns, free: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 800, value_parser = clap::value_parser!(u64).range(1..))]
     milliseconds: u64,
-    /// crowd: the length of each measurement in a round, in milliseconds
+    /// jobs, crowd: the length of each measurement in a round, in milliseconds
     #[arg(long, default_value_t = 1_200, value_parser = clap::value_parser!(u64).range(1..))]
     crowd_milliseconds: u64,
     /// confirmed: the number of rounds with 200 callers. The results are medians.
@@ -58,6 +64,8 @@ struct Arguments {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Topic {
+    /// 16 callers that lock, read, write and unlock, beside the peers
+    Jobs,
     /// One busy lock, beside the peers
     Turns,
     /// One free lock, beside the peers: with empty holds, and with a command in each
@@ -84,9 +92,10 @@ fn main() -> Result<()> {
         let packages =
             Vec::from_iter(packages.iter().copied().filter(|it| it.tables.contains(topic)));
         match topic {
+            Topic::Jobs => rates::print(&arguments, &packages, &rates::JOBS)?,
             Topic::Turns => turns::print(&arguments, &packages)?,
             Topic::Free => turns::print_free(&arguments, &packages)?,
-            Topic::Crowd => crowd::print(&arguments, &packages)?,
+            Topic::Crowd => rates::print(&arguments, &packages, &rates::CROWDS)?,
             Topic::Confirmed => confirmed::print(&arguments, &packages)?,
             Topic::Held => held::print(&arguments, &packages)?,
         }

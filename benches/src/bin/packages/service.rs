@@ -1,4 +1,4 @@
-//! One process with a crowd of callers, in which each lock has its own key.
+//! One process with many callers.
 
 use crate::worker::{Task, Worker};
 use redis_lock_bench::{Connect, Connection, Result};
@@ -6,11 +6,27 @@ use redis_lock_testkit::Server;
 use redis_lock_testkit::eventually::within;
 use std::time::{Duration, Instant};
 
-const WORK: Duration = Duration::from_millis(10);
+/// Deletes the counters of the jobs, and returns their sum.
+const TAKE_COUNTS: &str = "local sum = 0 \
+    for _, key in ipairs(redis.call('KEYS', '*:count')) do sum = sum + redis.call('GETDEL', key) end \
+    return sum";
 
 /// How long the releases may lag behind. This is less than the ttl, whose end would hide a failed
 /// release.
 const MAX_LAG: Duration = Duration::from_secs(20);
+
+/// What a caller does with each lock.
+#[derive(Clone, Copy)]
+pub enum Work {
+    /// Holds the lock of a new key for this time.
+    Hold(Duration),
+    /// Reads a counter and raises it, under this lock. `#` stands for the caller's number.
+    Job(&'static str),
+}
+
+impl Work {
+    pub const USUAL_HOLD: Self = Self::Hold(Duration::from_millis(10));
+}
 
 /// The callers of a service.
 #[derive(Clone, Copy)]
@@ -18,6 +34,7 @@ pub struct Load {
     /// The port of the server, or of a proxy for it.
     pub port: u16,
     pub callers: u32,
+    pub work: Work,
 }
 
 /// The figures of one round.
@@ -32,6 +49,7 @@ pub struct Round {
 /// Dropping this value ends the process.
 pub struct Service {
     pub name: String,
+    work: Work,
     worker: Worker,
     server: Connection,
 }
@@ -39,17 +57,21 @@ pub struct Service {
 impl Service {
     /// Starts a worker. The server must have no other keys and no other clients.
     pub fn start(worker: &str, side: &str, load: Load, server: &Server) -> Result<Self> {
-        let Load { port, callers } = load;
-        let task =
-            Task { worker, side, port, key: "order", callers, work: WORK, workload: "crowd" };
+        let Load { port, callers, .. } = load;
+        let (workload, key, work) = match load.work {
+            Work::Hold(time) => ("crowd", "order", time),
+            Work::Job(key) => ("jobs", key, Duration::ZERO),
+        };
+        let task = Task { worker, side, port, key, callers, work, workload };
         Ok(Self {
             name: format!("{worker}:{side}:{callers}"),
+            work: load.work,
             worker: Worker::start(&task)?,
             server: server.connect()?,
         })
     }
 
-    /// Runs one round. Fails if a call fails, or if a key stays locked.
+    /// Runs one round. Fails if a call fails, a key stays locked, or a job's write is lost.
     pub fn run(&mut self, time: Duration) -> Result<Round> {
         self.measure(time).map_err(|error| format!("{}: {error}", self.name).into())
     }
@@ -64,6 +86,12 @@ impl Service {
         let cpu_before = self.worker.cpu_seconds()?;
         let start = Instant::now();
         let locks = f64::from(self.worker.count(time.as_secs_f64(), time)?);
+        if let Work::Job(_) = self.work {
+            let counted: f64 = self.server.call(&["EVAL", TAKE_COUNTS, "0"])?.parse()?;
+            if counted != locks {
+                return Err(format!("{locks} jobs have counted to {counted}").into());
+            }
+        }
         let still_locked = self.keys()?;
         if locks == 0.0 {
             return Err("a round has had no lock".into());

@@ -1,15 +1,27 @@
-//! A master with confirmed grants, and two replicas behind a proxy.
+//! The servers of a measurement.
 
 use crate::Arguments;
 use crate::link::Link;
-use redis_lock_bench::{Result, config, wait};
+use redis_lock_bench::{Result, config, wait, with_replicas};
 use redis_lock_testkit::{Group, Server};
 
 /// By default, a master waits five seconds for more replicas.
-const SETTINGS: [&str; 2] = ["redislock.confirm-grants yes", "repl-diskless-sync-delay 0"];
+const PROMPT_SYNC: &str = "repl-diskless-sync-delay 0";
+const SETTINGS: [&str; 2] = ["redislock.confirm-grants yes", PROMPT_SYNC];
 
 const MASTER: usize = 0;
 
+/// Starts a master without settings of the module, and the replicas of the arguments.
+pub fn start_plain(arguments: &Arguments) -> Result<Group> {
+    let config = config(&arguments.server, &arguments.module)?.with(&[PROMPT_SYNC]);
+    let group = with_replicas(config.start(), &config, arguments.replicas);
+    let mut client = group.client(MASTER);
+    let all = arguments.replicas.to_string();
+    wait("the master counts its replicas", || client.info("redislock_counted_replicas") == all)?;
+    Ok(group)
+}
+
+/// A master with confirmed grants, and two replicas behind a proxy.
 pub struct Site {
     group: Group,
     /// The way between the master and its replicas.

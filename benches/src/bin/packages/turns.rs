@@ -4,8 +4,9 @@ use crate::Arguments;
 use crate::comparison::{BLOCK, Comparison, Figure, OURS, PEER};
 use crate::link::Link;
 use crate::package::Package;
+use crate::site::start_plain;
 use crate::team::{Load, Round, Team};
-use redis_lock_bench::{Connect, Connection, Result, config};
+use redis_lock_bench::{Connect, Connection, Result};
 use redis_lock_testkit::Server;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ const FAR: Duration = Duration::from_millis(2);
 
 struct Bench {
     rounds: u32,
+    scale: u32,
     time: Duration,
     port: u16,
     server: Connection,
@@ -26,6 +28,7 @@ impl Bench {
     fn new(arguments: &Arguments, server: &Server) -> Result<Self> {
         Ok(Self {
             rounds: arguments.rounds,
+            scale: arguments.scale,
             time: Duration::from_millis(arguments.milliseconds),
             port: server.port(),
             server: server.connect()?,
@@ -62,9 +65,15 @@ impl Bench {
     /// Returns the package's row in each of the two tables of the busy lock.
     fn measure(&mut self, package: &Package) -> Result<[String; 2]> {
         let sides = [(package.worker, "ours"), (package.worker, "peer"), ("rust", "block")];
-        let crowd =
-            Load { port: self.port, processes: 1, callers_each: 16, work: WORK, workload: "turns" };
-        let spread = Load { port: self.link.port, processes: 4, callers_each: 4, ..crowd };
+        let crowd = Load {
+            port: self.port,
+            processes: 1,
+            callers_each: 16 * self.scale,
+            work: WORK,
+            workload: "turns",
+        };
+        let spread =
+            Load { port: self.link.port, processes: 4, callers_each: 4 * self.scale, ..crowd };
         let warm_up = self.time.mul_f64(package.warm_up);
 
         let loopback = self.compare("loopback", &mut start(&sides[..BLOCK], crowd, warm_up)?)?;
@@ -118,7 +127,7 @@ impl Bench {
 fn free_cells(free: &Comparison<Round>) -> String {
     let time_us: Figure<Round> = |round| 1e6 / round.turns_per_second;
     let cells = [
-        format!("{:.2}", free.ratio(PEER, time_us)),
+        free.ratio_with_range(PEER, |round| round.turns_per_second),
         format!("{:+.0}", free.gap(PEER, time_us)),
         format!("{:.2}", free.ratio(PEER, |round| round.cpu_seconds_per_turn)),
     ];
@@ -137,8 +146,8 @@ fn start(sides: &[(&str, &str)], load: Load, warm_up: Duration) -> Result<Vec<Te
 }
 
 pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
-    let server = config(&arguments.server, &arguments.module)?.start();
-    let mut bench = Bench::new(arguments, &server)?;
+    let group = start_plain(arguments)?;
+    let mut bench = Bench::new(arguments, &group.servers[0])?;
     println!(
         "| package | peer | turns: loopback | 0.5 ms | 2 ms | idle ms: loopback | 0.5 ms | 2 ms |"
     );
@@ -157,9 +166,11 @@ pub fn print(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
 }
 
 pub fn print_free(arguments: &Arguments, packages: &[&Package]) -> Result<()> {
-    let server = config(&arguments.server, &arguments.module)?.start();
-    let mut bench = Bench::new(arguments, &server)?;
-    println!("| package | peer | empty: time | gap, µs | CPU | with a GET: time | gap, µs | CPU |");
+    let group = start_plain(arguments)?;
+    let mut bench = Bench::new(arguments, &group.servers[0])?;
+    println!(
+        "| package | peer | empty: locks | gap, µs | CPU | with a GET: locks | gap, µs | CPU |"
+    );
     println!("|---|---|---:|---:|---:|---:|---:|---:|");
     for package in packages {
         println!("{}", bench.measure_free(package)?);
