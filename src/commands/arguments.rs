@@ -363,6 +363,7 @@ pub fn usage_of_arg(arg: &Arg) -> String {
         (true, true) => format!("[{text} ...]"),
         (true, false) => format!("[{text}]"),
         (false, true) => format!("{text} [{text} ...]"),
+        (false, false) if matches!(arg.kind, ArgKind::OneOf(_)) => format!("<{text}>"),
         (false, false) => text,
     }
 }

@@ -34,7 +34,7 @@ pub const COMMAND: Command = Command {
     categories: c"write slow",
     tips: c"nondeterministic_output",
     summary: c"Runs commands in one step if a token is live. Returns their replies when the \
-               replicas have the writes.",
+               replicas have the writes. RELEASE also ends the hold.",
     since: c"0.7.0",
     complexity: c"That of the commands, plus O(H) where H is the number of holders",
     args: &[

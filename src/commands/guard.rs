@@ -31,7 +31,8 @@ pub const COMMAND: Command = Command {
     keys: Keys::First(KeyUse::Reads),
     categories: c"write slow",
     tips: c"nondeterministic_output",
-    summary: c"Runs a command if a token is live. Returns its reply, else the error STALE.",
+    summary: c"Runs a command if a token is live. Returns its reply, else the error STALE. With \
+               OWNER, the command must be a read.",
     since: c"0.1.0",
     complexity: c"That of the command, plus O(H) where H is the number of holders",
     args: &[

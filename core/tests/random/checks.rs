@@ -1,6 +1,6 @@
 //! What must be true after each step.
 
-use super::{KEYS, World};
+use super::{KEYS, OWNERS, World};
 use crate::support::naive;
 use crate::support::server::{Key, Server};
 use redis_lock_core::{BootTime, Bytes, ClientId, Hold, LockId, Millis, Mode, Options, Token};
@@ -70,6 +70,10 @@ impl World {
         held.sort();
         expected.sort();
         assert_eq!(held, expected, "the holds of {key:?} (left: engine, right: rules)");
+        for owner in OWNERS.map(str::as_bytes) {
+            let may_read = holds.clone().any(|hold| *hold.owner == *owner && !hold.is_cooling);
+            assert_eq!(self.master.engine.is_held_by(now, &at, owner), may_read, "OWNER, {key:?}");
+        }
         let most = holds.clone().map(|hold| usize::from(hold.mode.holders())).min();
         assert!(most.is_none_or(|most| held.len() <= most), "one-holder: {held:?}");
         check_queue(&self.master, now, key, &naive.waiters);

@@ -1,7 +1,7 @@
 //! The requests of the clients.
 
 use super::{KEYS, OWNERS, State, World, next};
-use crate::support::request::{Mix, Name, Request, Target};
+use crate::support::request::{Action, Mix, Name, Request, Target};
 use crate::support::server::Seen;
 use redis_lock_core::{Confirmations, Effect, EndReason, Event, Refusal, Reply, Wait};
 
@@ -60,22 +60,32 @@ impl World {
         }
     }
 
-    /// Lets a random client send a commit that waits for replicas. The engine sees only the wait.
+    /// Lets a random client send a commit. The engine sees only its wait for replicas, and then the
+    /// end of the hold that RELEASE asks for.
     pub fn commit(&mut self) {
         let index = self.pick_client();
         let client = self.clients[index];
         let needed = if self.random.bool() { Confirmations::One } else { Confirmations::Two };
-        if !self.settings.confirm_grants || client.state == State::Waits {
+        if client.state == State::Waits {
             return;
         }
-        let event = Event::Committed(client.id, needed);
-        let (reply, effects) = self.master.step(self.now, event);
-        self.log(&(event, &reply, &effects));
-        self.prepare(&effects);
-        self.on_request(index);
-        assert_eq!(reply, self.naive.commit(client.id, needed));
-        self.clients[index].state = State::Waits;
-        self.compare(&effects);
+        if self.settings.confirm_grants {
+            let event = Event::Committed(client.id, needed);
+            let (reply, effects) = self.master.step(self.now, event);
+            self.log(&(event, &reply, &effects));
+            self.prepare(&effects);
+            self.on_request(index);
+            assert_eq!(reply, self.naive.commit(client.id, needed));
+            self.clients[index].state = State::Waits;
+            self.compare(&effects);
+        }
+        let targets = self.targets();
+        if let Some(Target { db, keys, owner, token }) = self.random.choice(targets)
+            && self.random.bool()
+        {
+            let release = Request::new(&keys[..1], owner, Action::Release { token, cancel: None });
+            self.send(index, &Request { db, ..release });
+        }
     }
 
     /// Returns each hold, alone and together with the other holds of its owner.

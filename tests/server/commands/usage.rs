@@ -60,12 +60,12 @@ impl Usage {
 
     /// Returns whether the command has an argument or an option with this name.
     pub fn takes(&self, word: &str) -> bool {
-        self.0.split(['[', ']', ' ']).any(|it| it == word)
+        self.0.split(['[', ']', '<', '>', ' ']).any(|it| it == word)
     }
 
     /// Returns all combinations of arguments that the usage allows.
     pub fn forms(&self) -> BTreeSet<String> {
-        let words = self.0.replace('[', " [ ").replace(']', " ] ");
+        let words = self.0.replace('[', " [ ").replace('<', " < ").replace([']', '>'], " ] ");
         choices(&mut words.split_whitespace())
     }
 
@@ -100,6 +100,7 @@ fn choices<'a, Words: Iterator<Item = &'a str>>(words: &mut Words) -> BTreeSet<S
                 continue;
             }
             "[" => &choices(words) | &nothing(),
+            "<" => choices(words),
             "..." => nothing(),
             word => BTreeSet::from([format!("{word} ")]),
         };
@@ -123,6 +124,7 @@ pub fn example(form: &str, keys: &[&str]) -> String {
     let form = form
         .replace("argc command arg ", "4 command arg ")
         .replace("argc command", "3 command")
+        .replace("OWNER owner command", "OWNER owner read")
         .replace("REPLICAS n", "REPLICAS 0");
     let value = |word: &str| match word {
         "numkeys" => count.to_string(),
@@ -130,6 +132,7 @@ pub fn example(form: &str, keys: &[&str]) -> String {
         "owner" => "alice".into(),
         "ttl-ms" => "60000".into(),
         "command" => "SET free x".into(),
+        "read" => "EXISTS free".into(),
         "arg" => "NX".into(),
         word if word == word.to_uppercase() => word.into(),
         _ => "7".into(),

@@ -96,3 +96,27 @@ fn the_user_of_another_module_commits_what_it_may_run() {
     at.check(&format!("LOCK.COMMIT k t1 2 INCR n 3 RPUSH list a -> {reply}"));
     at.server.assert_healthy();
 }
+
+#[test]
+fn release_needs_the_permission_of_lock_release_on_the_key() {
+    let mut at = Transcript::start();
+    at.check("LOCK.ACQUIRE k alice 600000 -> t1");
+    for rules in ["%R~k ~n +@all", "~* +@all -lock.release"] {
+        at.check(&format!(
+            "
+            ACL SETUSER somebody reset on nopass {rules}
+            user: AUTH somebody x
+            user: LOCK.COMMIT k t1 RELEASE 2 INCR n -> NOPERM LOCK.COMMIT has run nothing: RELEASE needs the permission to run LOCK.RELEASE on the key
+            user: LOCK.COMMIT k t1 2 GET n          -> [nil]
+            "
+        ));
+    }
+    at.check(
+        "
+        ACL SETUSER somebody reset on nopass ~k ~n +lock.commit +lock.release +incr
+        user: LOCK.COMMIT k t1 RELEASE 2 INCR n     -> [1]
+        EXISTS k                                    -> 0
+        ",
+    );
+    at.server.assert_healthy();
+}

@@ -37,6 +37,8 @@ fn no_commit_runs_on_either_side_of_an_open_slot() {
 
     open(slot, &mut from, &mut to);
     assert!(from.error_of(&commit).starts_with("TRYAGAIN "));
+    let releasing = format!("LOCK.COMMIT {{job}}k {token} RELEASE 2 INCR {{job}}n");
+    assert!(from.error_of(&releasing).starts_with("TRYAGAIN "));
     for key in ["{job}k", "{job}n"] {
         migrate(key, &mut from, &target);
     }

@@ -6,6 +6,7 @@ mod blocked;
 mod cluster;
 mod default_user;
 mod limits;
+mod release;
 mod replies;
 
 /// Returns the arguments that commit these commands, each after its argc.

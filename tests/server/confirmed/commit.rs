@@ -74,6 +74,33 @@ fn without_the_option_a_commit_waits_until_the_second_replica_confirms_or_is_dro
     assert_eq!(master.info("redislock_counted_replicas"), "1");
 }
 
+#[test]
+fn after_release_the_next_holder_has_the_lock_at_once_and_its_commit_covers_the_earlier_writes() {
+    let master = Server::start();
+    let replica = replica_of(&master, &[]);
+    let mut client = master.client();
+    client.wait_for("redislock_counted_replicas", "1");
+    let token = client.acquired("k", "alice", 30_000);
+    client.say("LOCK.ACQUIRE k bob 30000 QUEUE 30000");
+    let mut replica = pause(&replica);
+    let [mut alice, mut bob] = [(); 2].map(|()| Wire::connect(master.port()));
+
+    let commit = format!("LOCK.COMMIT k {token} RELEASE 2 INCR n\r\n");
+    alice.send(commit.as_bytes()).expect("the server listens");
+    until("alice waits for the replica", || client.info("blocked_clients") == "1");
+    assert_eq!(client.text("LOCK.GUARD k OWNER bob GET n"), "1");
+    let commit = format!("LOCK.COMMIT k {} RELEASE 2 GET n\r\n", client.number("LOCK.FENCE k"));
+    bob.send(commit.as_bytes()).expect("the server listens");
+    until("bob waits too", || client.info("blocked_clients") == "2");
+    assert!(!client.exists("k"));
+
+    replica.say("CLIENT UNPAUSE");
+    assert_eq!(bob.reply().expect("a reply"), "[1]");
+    assert_eq!(replica.text("GET n"), "1");
+    assert!(!replica.exists("k"));
+    assert_eq!(alice.reply().expect("a reply"), "[1]");
+}
+
 /// Otherwise the client could act on data that a failover then loses.
 #[test]
 fn a_commit_that_only_reads_or_that_halts_waits_too() {

@@ -70,6 +70,12 @@ fn the_guard_allows_exactly_what_the_user_may_do() {
                     let guarded = at.call("user", &format!("LOCK.GUARD a:k t1 {call}"));
                     assert_eq!(is_denied(&guarded), alone, "{rules}: {call}: {guarded}");
                     assert!(!alone || at.client.text("DEBUG DIGEST") == before, "{rules}: {call}");
+                    let by_owner = at.call("user", &format!("LOCK.GUARD a:k OWNER alice {call}"));
+                    let is_write = by_owner.contains("OWNER only reads");
+                    assert!(
+                        is_write || is_denied(&by_owner) == alone,
+                        "{rules}: {call}: {by_owner}"
+                    );
                     denied += usize::from(alone);
                     at.client.say(&format!("DEL {one} {two}"));
                 }

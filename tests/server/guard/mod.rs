@@ -9,6 +9,7 @@ pub mod blocked;
 mod calls;
 mod cluster;
 pub mod neighbour;
+mod owner;
 pub mod reads;
 mod refusals;
 pub mod scan;

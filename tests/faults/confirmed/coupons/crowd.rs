@@ -18,6 +18,8 @@ const CLIENTS: u64 = 4;
 pub enum Way {
     /// The example as it is.
     Commit,
+    /// Every second client reads with OWNER, and commits with RELEASE.
+    Mixed,
     /// The control: the example with `REPLICAS 0`.
     NoReplicas,
 }
@@ -56,6 +58,8 @@ impl Crowd {
                 random: random.fork(),
                 links: Links::default(),
                 master: None,
+                saves_trips: way == Way::Mixed && number % 2 == 1,
+                owner: String::new(),
             };
             std::thread::spawn(move || client.work(number))
         };
@@ -98,6 +102,9 @@ struct Client {
     /// The server of the latest success. After an error, the client tries a random server, which can
     /// be an old master.
     master: Option<u16>,
+    saves_trips: bool,
+    /// The owner of the latest request.
+    owner: String,
 }
 
 impl Client {
@@ -126,24 +133,36 @@ impl Client {
         self.query(words)
             .unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::NotConnected).into()))
     }
-}
 
-impl Link for Client {
-    fn send(&mut self, words: &[&str]) -> RedisResult<Value> {
-        if words[0] != "LOCK.COMMIT" {
-            return self.send_once(words);
-        }
+    fn commit(&mut self, words: &[&str]) -> RedisResult<Value> {
         let shared = Arc::clone(&self.shared);
         shared.at_gate.fetch_add(1, Ordering::SeqCst);
         {
             let _gate = shared.gate.lock();
             shared.at_gate.fetch_sub(1, Ordering::SeqCst);
         }
-        match shared.way {
-            Way::Commit => self.send_once(words),
-            Way::NoReplicas => {
-                self.send_once(&[&words[..3], &["REPLICAS", "0"], &words[3..]].concat())
+        let options: &[&str] = match shared.way {
+            Way::NoReplicas => &["REPLICAS", "0"],
+            _ if self.saves_trips => &["RELEASE"],
+            _ => &[],
+        };
+        self.send_once(&[&words[..3], options, &words[3..]].concat())
+    }
+}
+
+impl Link for Client {
+    fn send(&mut self, words: &[&str]) -> RedisResult<Value> {
+        match words[0] {
+            "LOCK.COMMIT" => self.commit(words),
+            "LOCK.GUARD" if self.saves_trips => {
+                let owner = self.owner.clone();
+                self.send_once(&[&words[..2], &["OWNER", &owner], &words[3..]].concat())
             }
+            "LOCK.ACQUIRE" => {
+                self.owner = words[2].into();
+                self.send_once(words)
+            }
+            _ => self.send_once(words),
         }
     }
 }

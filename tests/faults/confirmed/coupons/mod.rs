@@ -108,7 +108,7 @@ fn expect_exact(mut site: impl Site, events: &[Event]) {
             Event::CUT_ZONE => Moment::BeforeWrites,
             _ => [Moment::Any, Moment::BeforeWrites][campaign.random.usize(..2)],
         };
-        let outcome = trial(&mut site, &mut campaign, Way::Commit, event, moment);
+        let outcome = trial(&mut site, &mut campaign, Way::Mixed, event, moment);
         coupons += outcome.coupons;
         // A false alarm can promote a dropped replica, but nothing may tear a commit.
         if outcome.had_false_alarm {
