@@ -18,6 +18,12 @@ final class Loss {
 
     private final AtomicBoolean isLogged = new AtomicBoolean();
 
+    /**
+     * Whether the last commit of an update is under way, or may have run. Its reply alone is the outcome then, and the
+     * commit itself may have ended the hold.
+     */
+    volatile boolean isMuted;
+
     Loss(Request request) {
         this.request = request;
     }
@@ -49,7 +55,7 @@ final class Loss {
     /** Logs a loss once. Hold.isHeld calls this too, because a caller that gets false may never see the exception. */
     void log() {
         LockLostException reason = first.get();
-        if (reason == null || !isLogged.compareAndSet(false, true)) return;
+        if (reason == null || isMuted || !isLogged.compareAndSet(false, true)) return;
         request.router.loop.warn("{}", String.valueOf(reason.getMessage()));
     }
 

@@ -1,7 +1,7 @@
 package io.github.redislock;
 
-import java.util.List;
 import java.util.Locale;
+import java.util.Set;
 
 /** The commands that LOCK.GUARD runs as reads. Of MEMORY, the module accepts only USAGE. */
 final class Reads {
@@ -17,10 +17,12 @@ final class Reads {
             zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion
             """;
 
+    private static final Set<String> ALL = Set.of(NAMES.strip().split("\\s"));
+
     private Reads() {}
 
     /** An unknown command counts as a write. */
     static boolean has(String command) {
-        return List.of(NAMES.strip().split("\\s")).contains(command.toLowerCase(Locale.ROOT));
+        return ALL.contains(command.toLowerCase(Locale.ROOT));
     }
 }

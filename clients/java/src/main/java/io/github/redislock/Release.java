@@ -19,6 +19,8 @@ final class Release {
     private int writes;
 
     private @Nullable Runnable afterWrites;
+    /** Whether a commit has ended the hold on the server. */
+    private boolean isCommitted;
 
     Release(Lease lease, Request request) {
         this.lease = lease;
@@ -57,9 +59,21 @@ final class Release {
         afterWrites = null;
     }
 
+    /** Ends the hold here, after a commit with RELEASE has ended it on the server. */
+    void onCommitted() {
+        isCommitted = true;
+        lease.end(0);
+    }
+
     void send(boolean isLost) {
         if (writes > 0) {
             afterWrites = () -> send(isLost);
+            return;
+        }
+        // A request without a reply could still arrive, and lock the key anew. Only CANCEL prevents that.
+        if (isCommitted && !request.mayStillRun) {
+            request.freeKeys();
+            finish(null);
             return;
         }
         boolean keeps = keptMs() > 0;

@@ -15,6 +15,7 @@ import org.jspecify.annotations.NullMarked;
 //   FencedLock           a reentrant lock that belongs to a thread
 //   FencedReadWriteLock  a lock for one writer or many readers
 //   LockOptions          the options, and their checks
+//   UpdateFunction       decides what an update writes
 //   *Exception           LockException, and its subclasses
 //
 // The adapters
@@ -25,11 +26,12 @@ import org.jspecify.annotations.NullMarked;
 // Between the callers' threads and the loop
 //   Waits                starts the waits, and hands their results to the callers
 //   AsyncWork            runs asynchronous work under a lock
+//   Update               locks, reads, and commits what a function returns
 //   internal/            waits without running other tasks, also for the adapters
 //   GuardedCall          sends a guard or a commit, and repeats it
 //   Reads                the commands that only read
 //   Refusals             the errors which prove that a write has not run
-//   ThreadHolds          the holds behind the FencedLocks of one thread
+//   ThreadHolds          the holds behind the FencedLocks and updates of one thread
 //   Loss                 tells a holder that its lock is lost
 //   ExitHook             shortens the leases at the end of the process
 //
@@ -41,6 +43,7 @@ import org.jspecify.annotations.NullMarked;
 //   Downgrade            makes an exclusive hold share its lock
 //   Release              ends a hold on the server
 //   Request              the commands that a wait and its lease share
+//   EarlyReads           the reads of an update, which follow its request
 //   Owner                the name that nested locks share
 //   LocalQueue           lets only the first callers of a lock ask the server
 //

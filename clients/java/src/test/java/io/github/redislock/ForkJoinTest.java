@@ -4,6 +4,7 @@ import static io.github.redislock.CommonPool.expectNoOtherTask;
 import static io.github.redislock.CommonPool.expectNoOtherTaskInRounds;
 import static java.util.concurrent.TimeUnit.HOURS;
 import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -69,6 +70,21 @@ class ForkJoinTest extends Scene {
         expectFree("k");
     }
 
+    @Test
+    void anotherTaskInTheThreadOfAnUpdateDoesNotHang() throws Exception {
+        Executable update = () -> locks.update("k", List.of(), _ -> List.of());
+        Runnable other = () -> {
+            for (Executable call : List.<Executable>of(update, locks.lock("k")::tryLock)) {
+                assertTrue(assertThrows(LockException.class, call).getMessage().contains("executor"));
+            }
+        };
+        CommonPool.interleave(meanwhile -> assertDoesNotThrow(() -> locks.update("k", List.of(), _ -> {
+            meanwhile.accept(other);
+            return List.of();
+        })));
+        expectFree("k");
+    }
+
     /** Follows the advice of README.md. */
     @Test
     void withAnExecutorTheHolderCanWaitForItsOwnClient() throws Exception {
@@ -119,6 +135,7 @@ class ForkJoinTest extends Scene {
                 hold.commit(List.of("INCR", "n"));
                 assertTrue(hold.extend(HOUR, Duration.ofMillis(1)));
             }
+            locks.update("k", List.of(List.of("GET", "n")), _ -> List.of(List.of("INCR", "n")));
             FencedReadWriteLock both = locks.readWriteLock("k");
             both.writeLock().lock();
             assertTrue(both.writeLock().isLocked());

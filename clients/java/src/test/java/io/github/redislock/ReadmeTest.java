@@ -36,6 +36,21 @@ class ReadmeTest extends Scene {
     }
 
     @Test
+    void anUpdateBooksOnlyAFreeSeat() throws Exception {
+        LockOptions options = LockOptions.defaults();
+        for (int call = 0; call < 2; call++) {
+            locks.update(
+                    "seat:42",
+                    List.of(List.of("GET", "seat:42:guest")),
+                    options,
+                    replies ->
+                            replies.getFirst() == null ? List.of(List.of("SET", "seat:42:guest", "alice")) : List.of());
+        }
+        assertEquals("alice", server.redis().get("seat:42:guest"));
+        assertEquals(1, server.calls("lock.commit"));
+    }
+
+    @Test
     void theOptionsAdmitFurtherHolders() throws Exception {
         server.call("SET", "prices:tea", 3);
         server.call("LOCK.ACQUIRE", "prices", "other", 600_000, "SHARED");
