@@ -1,6 +1,5 @@
 package examples;
 
-import io.github.redislock.Hold;
 import io.github.redislock.LockException;
 import io.github.redislock.LockLostException;
 import io.github.redislock.LockOptions;
@@ -25,13 +24,8 @@ public final class Coupons {
      */
     public static boolean claim(Locks locks, String user) throws InterruptedException, TimeoutException {
         for (int tries = 0; tries < 20; tries++) {
-            try (Hold hold = locks.acquire("{sale}:lock", OPTIONS)) {
-                // An earlier try may have run.
-                if (hold.guard("SISMEMBER", "{sale}:winners", user) instanceof Long found && found == 1) return true;
-                String stock = (String) hold.guard("GET", "{sale}:stock");
-                if (stock == null || Long.parseLong(stock) <= 0) return false;
-                hold.commit(List.of("DECR", "{sale}:stock"), List.of("SADD", "{sale}:winners", user));
-                return true;
+            try {
+                return tryClaim(locks, user);
             } catch (LockException e) {
                 boolean mayPass =
                         e instanceof UnconfirmedException || e instanceof LockLostException || lacksReplica(e);
@@ -40,6 +34,19 @@ public final class Coupons {
             Thread.sleep(500);
         }
         throw new TimeoutException("the claim of " + user + " is not settled: call claim again");
+    }
+
+    private static boolean tryClaim(Locks locks, String user) throws InterruptedException {
+        List<String> hasWon = List.of("SISMEMBER", "{sale}:winners", user);
+        List<List<String>> reads = List.of(hasWon, List.of("GET", "{sale}:stock"));
+        List<Object> replies = locks.update("{sale}:lock", reads, OPTIONS, read -> {
+            // An earlier try may have run. A commit of a read confirms what that try has written.
+            if (read.get(0).equals(1L)) return List.of(hasWon);
+            String stock = (String) read.get(1);
+            if (stock == null || Long.parseLong(stock) <= 0) return List.of();
+            return List.of(List.of("DECR", "{sale}:stock"), List.of("SADD", "{sale}:winners", user));
+        });
+        return !replies.isEmpty();
     }
 
     /** Returns whether the commit has got NOREPLICAS, or the wait has ended with it. The cause is the server's error. */

@@ -40,7 +40,7 @@ class CouponsTest extends Scene {
         assertTrue(Coupons.claim(locks, "alice"));
         assertFalse(Coupons.claim(locks, "bob"));
         expectOnlyAliceWon(server, "0");
-        assertEquals(1, server.calls("lock.commit"));
+        assertEquals(2, server.calls("lock.commit"), "the second claim confirms the first");
     }
 
     @Test
@@ -51,7 +51,7 @@ class CouponsTest extends Scene {
         assertTrue(Coupons.claim(closeLater(Locks.connect(proxy.uri())), "alice"));
         assertNull(proxy.losesReplyTo.get());
         expectOnlyAliceWon(server, "4");
-        assertEquals(1, server.calls("lock.commit"));
+        assertEquals(2, server.calls("lock.commit"), "the second try confirms the first");
     }
 
     @Test
