@@ -37,6 +37,7 @@ public final class Worker {
                 yield new Turns(connect(side, server).apply(key), get, callers, workNs);
             }
             case "crowd" -> new Crowd(connect(side, server), key, callers, workNs);
+            case "jobs" -> new Jobs(job(side, server), key, callers);
             case "held" -> {
                 if (!side.equals("ours")) throw new IllegalArgumentException("Only the package keeps locks.");
                 yield new Held(Locks.connect(server), key);
@@ -49,6 +50,12 @@ public final class Worker {
         if (side.equals("ours")) return Locks.connect(server)::lock;
         if (!side.equals("peer")) throw new IllegalArgumentException("There is no lock '" + side + "'.");
         return redisson(server)::getLock;
+    }
+
+    private static Jobs.Job job(String side, String server) {
+        if (side.equals("ours")) return Jobs.ours(Locks.connect(server));
+        if (!side.equals("peer")) throw new IllegalArgumentException("There is no lock '" + side + "'.");
+        return Jobs.peer(redisson(server));
     }
 
     private static RedissonClient redisson(String server) {
