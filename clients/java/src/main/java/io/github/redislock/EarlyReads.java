@@ -30,14 +30,9 @@ final class EarlyReads {
         return followers;
     }
 
-    /** A huge or slow read may be the cause, and would be so in each further try. */
+    /** Later tries go without reads, because a huge or slow read could break each of them. */
     void stopIfUnanswered(Reply reply) {
-        if (reply.wasSent() && !reply.isFromServer()) stop();
-    }
-
-    /** Lets later tries go without reads. */
-    void stop() {
-        commands = List.of();
+        if (reply.wasSent() && !reply.isFromServer()) commands = List.of();
     }
 
     /** Returns the replies behind the latest try, if it had reads. After the grant, that is the try with the token. */

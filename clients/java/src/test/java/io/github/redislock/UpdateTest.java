@@ -16,6 +16,7 @@ import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.NullUnmarked;
 import org.junit.jupiter.api.Test;
 
@@ -173,12 +174,15 @@ class UpdateTest extends Scene {
         Locks own = closeLater(Locks.connect(proxy.uri()));
         Thread caller = Thread.currentThread();
         long lossesBefore = Log.count("sent-update");
+        var awaitedByClose = new CompletableFuture<List<Lease>>();
         proxy.beforeCommit.set(() -> {
             caller.interrupt();
             leaseOf(own, "sent-update").onStale(); // as after an extension that finds the hold ended
+            awaitedByClose.complete(own.waits.leasesOf("sent-update"));
         });
         assertEquals(List.of(1L), own.update("sent-update", READ, LONG, _ -> INCREMENT));
         assertTrue(Thread.interrupted());
+        assertEquals(1, awaitedByClose.get().size());
         own.close();
         assertEquals(lossesBefore, Log.count("sent-update"));
     }
@@ -229,6 +233,36 @@ class UpdateTest extends Scene {
         eventually("the request is cancelled", () -> server.calls("lock.release") == 1);
     }
 
+    /** The request also finds no open connection at the second node. */
+    @Test
+    void theReadsFollowARedirectedRequest() throws Exception {
+        int targetBus = Server.freePort();
+        Server source = node(Server.freePort());
+        Server target = node(targetBus);
+        source.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383);
+        source.call("CLUSTER", "MEET", "127.0.0.1", target.port, targetBus);
+        for (Server node : List.of(source, target)) {
+            eventually("the cluster is up", () -> node.redis().clusterInfo().contains("cluster_state:ok"));
+        }
+        Object targetId = target.call("CLUSTER", "MYID");
+        eventually("the nodes have met", () -> source.redis().clusterNodes().contains(targetId.toString()));
+        Locks own = closeLater(Locks.connectCluster(source.uri()));
+        source.call("MSET", "{k}a", "first", "{k}b", "second");
+        Object slot = source.call("CLUSTER", "KEYSLOT", "k");
+        target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.call("CLUSTER", "MYID"));
+        source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", targetId);
+        Hold reader = own.acquire("k", LONG.withShared());
+        source.call("MIGRATE", "127.0.0.1", target.port, "", 0, 30_000, "KEYS", "k", "{k}a", "{k}b");
+
+        own.update("k", List.of(List.of("GET", "{k}a"), List.of("GET", "{k}b")), LONG.withShared(), replies -> {
+            assertEquals(List.of("first", "second"), replies);
+            return List.of();
+        });
+        assertEquals(2, target.calls("lock.guard"));
+        assertFalse(target.redis().info("errorstats").contains("MOVED"));
+        reader.close();
+    }
+
     @Test
     void theThreadsOwnHoldOfTheKeyIsRefused() throws Exception {
         FencedLock lock = locks.lock("k");
@@ -271,6 +305,10 @@ class UpdateTest extends Scene {
         locks.update("k", READ, comparing);
         locks.update("k", READ, comparing);
         lock.unlock();
+    }
+
+    private Server node(int bus) {
+        return closeLater(new Server("cluster-enabled yes", "cluster-announce-ip 127.0.0.1", "cluster-port " + bus));
     }
 
     private static Lease leaseOf(Locks own, String key) {
