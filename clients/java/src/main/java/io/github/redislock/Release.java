@@ -70,8 +70,7 @@ final class Release {
             afterWrites = () -> send(isLost);
             return;
         }
-        // A request without a reply could still arrive, and lock the key anew. Only CANCEL prevents that.
-        if (isCommitted && !request.mayStillRun) {
+        if (isCommitted) {
             request.freeKeys();
             finish(null);
             return;

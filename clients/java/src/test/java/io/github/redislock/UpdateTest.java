@@ -225,12 +225,15 @@ class UpdateTest extends Scene {
         Proxy proxy = closeLater(new Proxy(server.port));
         Locks own = closeLater(Locks.connect(proxy.uri()));
         proxy.losesReplyTo.set("LOCK.ACQUIRE");
+        var owner = new CompletableFuture<Object>();
         own.update("k", READ, LONG, replies -> {
+            owner.complete(server.holder("k", "owner"));
             assertEquals(List.of(), leaseOf(own, "k").request.reads.replies());
             return next(replies);
         });
         assertEquals("1", server.redis().get("n"));
         eventually("the request is cancelled", () -> server.calls("lock.release") == 1);
+        assertNull(server.call("LOCK.ACQUIRE", "k", owner.get(), 600_000));
     }
 
     /** The request also finds no open connection at the second node. */
