@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 
-type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const BY_HAND: [&str; 5] = ["acquire", "release", "send", "keep", "drop"];
 /// How many locks `keep` and `drop` handle at a time.
@@ -151,6 +151,48 @@ async fn claim(hold: &Hold, user: &str) -> Result<bool, Error> {
     Ok(true)
 }
 
+/// Calls `update` for the option `update=`.
+async fn count_in_update(lock: &Lock, key: &str, line: &str) -> Result<(), Failure> {
+    let id = value(line, "id").unwrap_or_default();
+    let function = async |(count,): (Option<i64>,)| {
+        report(id, "held 0");
+        let _reporter = DoneReporter(id);
+        if let Some(ms) = number(line, "work") {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+        }
+        let set = Cmd::set(key, count.unwrap_or(0) + 1);
+        match value(line, "writes") {
+            Some("none") => Ok(vec![]),
+            Some("raise") => Err(Failure::from("the function has failed")),
+            Some("halt") => Ok(vec![set, Cmd::hincr(key, "f", 1), Cmd::del(key)]),
+            _ => Ok(vec![set]),
+        }
+    };
+    if !lock.update(&[Cmd::get(key)], None, function).await?.is_empty() {
+        report(id, "ran");
+    }
+    Ok(())
+}
+
+async fn claim_in_update(lock: &Lock, user: &str, id: &str) -> Result<(), Error> {
+    let is_winner = Cmd::hexists("{k}winners", user);
+    let reads = [is_winner.clone(), Cmd::get("{k}stock")];
+    let function = async |(has_won, stock): (bool, Option<i64>)| {
+        report(id, "held 0");
+        report(id, "done");
+        let take = redis::cmd("DECR").arg("{k}stock").take();
+        Ok::<_, Error>(match (has_won, stock) {
+            (true, _) => vec![is_winner],
+            (false, Some(1..)) => vec![take, Cmd::hincr("{k}winners", user, 1)],
+            (false, _) => vec![],
+        })
+    };
+    if !lock.update(&reads, None, function).await?.is_empty() {
+        report(id, "won");
+    }
+    Ok(())
+}
+
 async fn call(locks: Client, line: String) {
     let id = value(&line, "id").unwrap_or_default();
     let time = |name| number(&line, name).map(Duration::from_millis);
@@ -165,9 +207,21 @@ async fn call(locks: Client, line: String) {
     let lock = with_options(locks.locks(keys(&line)), &line);
     std::thread::sleep(time("busy_before").unwrap_or_default());
     report(id, "asks");
-    let result =
-        tokio::time::timeout(time("cancel").unwrap_or(Duration::MAX), lock.run(work)).await;
-    report(id, &format!("result {}", result.map_or("cancelled".to_owned(), outcome)));
+    let run = async {
+        match (value(&line, "update"), value(&line, "claim_in_update")) {
+            (Some(key), _) => match count_in_update(&lock, key, &line).await {
+                Ok(()) => outcome(Ok(())),
+                Err(error) => match error.downcast() {
+                    Ok(error) => outcome(Err(*error)),
+                    Err(own) => format!("error {own}"),
+                },
+            },
+            (None, Some(user)) => outcome(claim_in_update(&lock, user, id).await),
+            (None, None) => outcome(lock.run(work).await),
+        }
+    };
+    let result = tokio::time::timeout(time("cancel").unwrap_or(Duration::MAX), run).await;
+    report(id, &format!("result {}", result.as_deref().unwrap_or("cancelled")));
 }
 
 async fn keep(locks: &Client, line: &str, kept: &mut Vec<Guard>) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! The recipe "Hand out coupons" of docs/RECIPES.md.
 use redis_lock_client::redis::{Cmd, RedisError};
-use redis_lock_client::{Client, Error, ErrorKind, Hold};
+use redis_lock_client::{Client, Error, ErrorKind, Lock};
 use std::error::Error as _;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ type AnyError = Box<dyn std::error::Error + Send + Sync>;
 pub async fn claim(locks: &Client, user: &str) -> Result<bool, AnyError> {
     let lock = locks.lock("{sale}:lock").wait(Duration::from_secs(60));
     for _ in 0..20 {
-        match lock.run(|hold| claim_once(hold, user)).await {
+        match claim_once(&lock, user).await {
             Err(error) if matches!(error.kind(), ErrorKind::Unconfirmed | ErrorKind::Lost) => {}
             Err(error) if lacks_replica(&error) => {}
             result => return Ok(result?),
@@ -23,17 +23,21 @@ pub async fn claim(locks: &Client, user: &str) -> Result<bool, AnyError> {
     Err(format!("the claim of {user} is not settled: call claim again").into())
 }
 
-async fn claim_once(hold: Hold, user: &str) -> Result<bool, Error> {
-    if hold.guard(&Cmd::sismember("{sale}:winners", user)).await? {
-        return Ok(true); // An earlier try may have run.
-    }
-    let stock: Option<i64> = hold.guard(&Cmd::get("{sale}:stock")).await?;
-    if stock.unwrap_or(0) <= 0 {
-        return Ok(false);
-    }
-    let commands = [Cmd::decr("{sale}:stock", 1), Cmd::sadd("{sale}:winners", user)];
-    hold.commit::<()>(&commands, None).await?;
-    Ok(true)
+async fn claim_once(lock: &Lock, user: &str) -> Result<bool, Error> {
+    let is_winner = Cmd::sismember("{sale}:winners", user);
+    let reads = [is_winner.clone(), Cmd::get("{sale}:stock")];
+    let decide = async |(has_won, stock): (bool, Option<i64>)| {
+        if has_won {
+            // An earlier try may have run. The commit of a read confirms what that try wrote.
+            return Ok::<_, Error>(vec![is_winner]);
+        }
+        if stock.unwrap_or(0) <= 0 {
+            return Ok(vec![]);
+        }
+        Ok(vec![Cmd::decr("{sale}:stock", 1), Cmd::sadd("{sale}:winners", user)])
+    };
+    let replies = lock.update(&reads, None, decide).await?;
+    Ok(!replies.is_empty())
 }
 
 /// Returns whether the commit has got NOREPLICAS, or the wait has ended with it. The kind is

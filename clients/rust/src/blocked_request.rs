@@ -1,5 +1,6 @@
 //! The request with BLOCK, which a waiter sends when it has become first in its queue.
 
+use crate::batch::{Batch, Replies};
 use crate::blockers::Blocker;
 use crate::clock::{BootTime, millis};
 use crate::connection::Connection;
@@ -8,6 +9,7 @@ use crate::master::Master;
 use crate::reply::Reply;
 use crate::request::Request;
 use crate::subscription::Topic;
+use redis::Cmd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,10 +35,12 @@ impl BlockedRequest {
         Some(Self { master: Arc::clone(master), blocker, connection, may_be_blocked: false })
     }
 
-    /// Sends the request, which blocks at most until `end`. Returns `None` if it was not sent.
+    /// Sends the request, which blocks at most until `end`, and the `reads` behind it. Returns
+    /// `None` if it was not sent.
     pub async fn ask(
         mut self,
         request: Arc<Request>,
+        reads: Vec<Cmd>,
         end: BootTime,
     ) -> Option<Result<Reply, Error>> {
         let Request { lock, owner, .. } = &*request;
@@ -56,7 +60,8 @@ impl BlockedRequest {
         acquire.arg(channel.as_ref().map(|channel| ("NOTIFY", channel)));
         self.may_be_blocked = true;
         let asked = BootTime::now();
-        let reply = self.connection.call(&acquire, time + BLOCK_GRACE).await;
+        let batch = Batch { reads: &reads, ..Batch::of(&acquire) };
+        let reply = self.connection.call_batch(batch, time + BLOCK_GRACE).await;
         self.may_be_blocked = reply.as_ref().is_err_and(|error| error.code().is_none());
         if self.may_be_blocked {
             // A proxy that has forgotten this connection has probably forgotten the others too.
@@ -64,7 +69,13 @@ impl BlockedRequest {
         }
         let reply = router.judge_blocked(key, &self.master, &self.connection, reply);
         let notifier = channel.map(|_| (Arc::clone(&self.master), Topic::Losses));
-        Some(reply.map(|value| Reply { asked, value, master: None, notifier }))
+        Some(reply.map(|Replies { value, reads }| Reply {
+            asked,
+            value,
+            reads,
+            master: None,
+            notifier,
+        }))
     }
 }
 

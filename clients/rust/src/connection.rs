@@ -2,10 +2,11 @@
 
 use crate::address::IntoAddress;
 use crate::background::Background;
+use crate::batch::{Batch, Replies};
 use crate::clock::{BootTime, sleep_awake};
 use crate::error::Error;
 use crate::mutex::lock;
-use redis::aio::{ConnectionLike, MultiplexedConnection};
+use redis::aio::MultiplexedConnection;
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{
     AsyncConnectionConfig, Cmd, ConnectionInfo, ProtocolVersion, PushInfo, PushKind, Value,
@@ -111,22 +112,14 @@ impl Connection {
         })
     }
 
-    /// Sends the command, and waits for the reply without a time limit. After ASKING, a cluster
-    /// node accepts a command for a slot that it is still importing.
-    pub async fn send(&self, command: &Cmd, is_asking: bool) -> Result<Value, Error> {
-        let mut redis = self.redis.clone();
-        let reply = if is_asking {
-            let both = redis::pipe().cmd("ASKING").add_command(command.clone()).to_owned();
-            let replies = redis.req_packed_commands(&both, 0, 2).await;
-            replies.map(|mut replies| replies.pop().unwrap_or(Value::Nil))
-        } else {
-            redis.send_packed_command(command).await
-        };
+    /// Sends the commands, and waits for the replies without a time limit.
+    pub async fn send(&self, batch: Batch<'_>) -> Result<Replies, Error> {
+        let reply = batch.send_on(&mut self.redis.clone()).await;
         match reply {
             Ok(_) => *lock(&self.last_reply) = BootTime::now(),
             Err(_) => self.retire(),
         }
-        let reply = reply.and_then(Value::extract_error);
+        let reply = reply.and_then(Replies::extract_error);
         let reply = reply.map_err(|error| Error::from_redis(&self.address, error));
         if reply.as_ref().is_err_and(Error::is_of_outage) {
             *lock(&self.last_outage) = Some(BootTime::now());
@@ -147,14 +140,13 @@ impl Connection {
     }
 
     /// Works like [`Self::send`], but notices the reply even if the caller gives up.
-    pub async fn send_in_task(
-        self: Arc<Self>,
-        command: Cmd,
-        is_asking: bool,
-    ) -> Result<Value, Error> {
+    pub async fn send_in_task(self: Arc<Self>, batch: Batch<'_>) -> Result<Replies, Error> {
+        let (command, reads, is_asking) =
+            (batch.command.clone(), batch.reads.to_vec(), batch.is_asking);
         let task = tokio::spawn(async move {
+            let batch = Batch { command: &command, reads: &reads, is_asking };
             tokio::select! {
-                reply = self.send(&command, is_asking) => reply,
+                reply = self.send(batch) => reply,
                 silence = self.silent(MAX_SILENCE * 2) => Err(silence),
             }
         });
@@ -163,9 +155,14 @@ impl Connection {
 
     /// Sends the command, and fails if the connection is silent for `patience`.
     pub async fn call(&self, command: &Cmd, patience: Duration) -> Result<Value, Error> {
+        Ok(self.call_batch(Batch::of(command), patience).await?.value)
+    }
+
+    /// Works like [`Self::call`], but for several commands.
+    pub async fn call_batch(&self, batch: Batch<'_>, patience: Duration) -> Result<Replies, Error> {
         tokio::select! {
             biased;
-            reply = self.send(command, false) => reply,
+            reply = self.send(batch) => reply,
             silence = self.silent(patience) => Err(silence),
         }
     }

@@ -49,6 +49,8 @@ pub struct Lock {
     pub(crate) enclosing: Vec<(Vec<u8>, Mode)>,
     /// A nested lock shares the settlement of its enclosing holds.
     pub(crate) settlement: Option<Arc<Settlement>>,
+    /// The reads of [`Lock::update`].
+    pub(crate) reads: Arc<[Cmd]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +87,7 @@ impl Client {
             name: None,
             enclosing: Vec::new(),
             settlement: None,
+            reads: Arc::default(),
         }
     }
 }

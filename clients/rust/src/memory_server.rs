@@ -101,9 +101,17 @@ impl Server {
         let words: Vec<_> = command.args_iter().map(bytes).collect();
         let name = &words[0];
         if name == b"LOCK.GUARD" || name == b"LOCK.COMMIT" {
-            self.check_token(&words[1], number(&words[2]))?;
-            let rest = &words[3..];
-            return if name == b"LOCK.GUARD" { self.guard(rest) } else { self.commit(rest) };
+            let token = number(&words[2]);
+            self.check_token(&words[1], token)?;
+            return match &words[3..] {
+                rest if name == b"LOCK.GUARD" => self.guard(rest),
+                [option, rest @ ..] if option == b"RELEASE" => {
+                    let replies = self.commit(rest);
+                    self.remove(&mut self.state(), |entry| entry.token == Some(token));
+                    replies
+                }
+                rest => self.commit(rest),
+            };
         }
         let mut state = self.state();
         let (keys, rest) = match name.starts_with(b"LOCK.M") {

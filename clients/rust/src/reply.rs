@@ -14,6 +14,8 @@ pub(crate) struct Reply {
     /// The time before the command was sent.
     pub asked: BootTime,
     pub value: Value,
+    /// The replies to the reads behind a request. Empty unless all have worked.
+    pub reads: Vec<Value>,
     /// The master that has replied to an extension or a plain request, unless a manager hides it.
     pub master: Option<Arc<Master>>,
     /// The server that will notify the owner, and the topic of the notifications.
@@ -31,9 +33,9 @@ impl Reply {
         let router = client.router();
         if let Some(channel) = client.channel(topic) {
             match router.call(route, command.clone().arg("NOTIFY").arg(channel)).await {
-                Ok(RawReply { sent, value, master }) => {
+                Ok(RawReply { sent, value, reads, master }) => {
                     let notifier = master.clone().map(|master| (master, topic));
-                    return Ok(Self { asked: sent, value, master, notifier });
+                    return Ok(Self { asked: sent, value, reads, master, notifier });
                 }
                 Err(error) if error.refuses_notify() => client.channels().suspend(topic),
                 Err(error) => return Err(error),
@@ -47,8 +49,8 @@ impl Reply {
         client: &Client,
         route: Route<'_>,
     ) -> Result<Self, Error> {
-        let RawReply { sent, value, master } = client.router().call(route, command).await?;
-        Ok(Self { asked: sent, value, master, notifier: None })
+        let RawReply { sent, value, reads, master } = client.router().call(route, command).await?;
+        Ok(Self { asked: sent, value, reads, master, notifier: None })
     }
 
     /// Subscribes to the messages that the command has asked for.

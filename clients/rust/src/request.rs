@@ -1,10 +1,12 @@
 //! One request for a lock, from its first command until the server has forgotten it.
 
+use crate::guarded::append;
 use crate::hold::Hold;
 use crate::lock::Lock;
 use crate::memory_server::Holder;
 use crate::owner::Owner;
 use crate::validity::Loss;
+use redis::Cmd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -25,6 +27,18 @@ impl Request {
         let owner = owner.unwrap_or_default();
         let has_left = Arc::default();
         Arc::new(Self { lock, owner, hold: OnceLock::new(), has_left, is_open: false.into() })
+    }
+
+    /// Creates a guard for each read of an `update`. It names the owner, because it travels before
+    /// the token is known.
+    pub fn guarded_reads(&self) -> Vec<Cmd> {
+        let guarded = |read| {
+            let mut guard = redis::cmd("LOCK.GUARD");
+            guard.arg(&self.lock.keys[0]).arg("OWNER").arg(&self.owner);
+            append(&mut guard, read).expect("`update` has checked its reads");
+            guard
+        };
+        self.lock.reads.iter().map(guarded).collect()
     }
 
     /// Returns whether the server may have granted the lock, or may still grant it.

@@ -3,6 +3,7 @@
 //! In a cluster, the client learns the slots from redirections. The cluster client of the crate
 //! `redis` needs permission for CLUSTER SLOTS, and has no connection for a single `SESSION`.
 
+use crate::batch::{Batch, Replies};
 use crate::blockers::Blockers;
 use crate::clock::{BootTime, Clock, sleep_until};
 use crate::cluster::{Shards, ask_in_turn, redirection};
@@ -78,6 +79,8 @@ pub(crate) struct RawReply {
     /// The time before the command was sent, but after its connection was open.
     pub sent: BootTime,
     pub value: Value,
+    /// See [`Replies::reads`].
+    pub reads: Vec<Value>,
     pub master: Option<Arc<Master>>,
 }
 
@@ -148,20 +151,24 @@ impl Router {
     ) -> Result<RawReply, Error> {
         let sent = self.clock().now();
         if let Some(server) = self.memory() {
-            return Ok(RawReply { sent, value: server.execute(command)?, master: None });
+            // The reads stay behind, so that the test's function sees each of them only once.
+            let value = server.execute(command)?;
+            return Ok(RawReply { sent, value, reads: Vec::new(), master: None });
         }
+        let mut batch = Batch { command, reads: route.reads, is_asking: false };
         #[cfg(feature = "connection-manager")]
         if let Topology::Manager(manager) = &self.topology {
             (route.on_send)(std::sync::Weak::new());
             // A manager need not have a timeout, and does not show whether its connection answers.
             let limit = Duration::from_secs(if route.lane == Lane::Guards { u64::MAX } else { 10 });
-            let reply = timeout(limit, command.query_async(&mut manager.clone())).await;
-            let reply = reply.map_err(|_| Error::no_server())?;
+            let reply = timeout(limit, batch.send_on(&mut manager.clone())).await;
+            let reply = reply.map_err(|_| Error::no_server())?.and_then(Replies::extract_error);
             if reply.as_ref().is_err_and(redis::RedisError::is_connection_refusal) {
                 (route.on_unsent)();
             }
-            let value = reply.map_err(|it| Error::from_redis("connection manager", it))?;
-            return Ok(RawReply { sent, value, master: None });
+            let Replies { value, reads } =
+                reply.map_err(|it| Error::from_redis("connection manager", it))?;
+            return Ok(RawReply { sent, value, reads, master: None });
         }
         let slot = self.slot(route.key);
         if route.lane == Lane::Requests && !route.is_release {
@@ -174,12 +181,11 @@ impl Router {
             }
         };
         let mut redirections = 0;
-        let mut is_asking = false;
         loop {
-            if slot.is_some() && !is_asking {
+            if slot.is_some() && !batch.is_asking {
                 lock(&self.masters).insert(slot, Arc::clone(&master));
             }
-            let error = match self.send(&master, route, command, is_asking).await {
+            let error = match self.send(&master, route, batch).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -193,7 +199,7 @@ impl Router {
             };
             (route.on_unsent)();
             master = self.node(server);
-            is_asking = is_ask;
+            batch.is_asking = is_ask;
             redirections += 1;
         }
     }
@@ -217,8 +223,8 @@ impl Router {
         key: &[u8],
         master: &Arc<Master>,
         connection: &Connection,
-        reply: Result<Value, Error>,
-    ) -> Result<Value, Error> {
+        reply: Result<Replies, Error>,
+    ) -> Result<Replies, Error> {
         let reply = self.judge(master, connection, Lane::Requests, reply);
         if reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
             self.forget(self.slot(key));
@@ -230,8 +236,7 @@ impl Router {
         &self,
         master: &Arc<Master>,
         route: Route<'_>,
-        command: &Cmd,
-        is_asking: bool,
+        batch: Batch<'_>,
     ) -> Result<RawReply, Error> {
         let lazy = route.session.map_or_else(|| master.choose_for(route), Arc::clone);
         let mut connection = master.connection(&lazy, route).await?;
@@ -245,9 +250,9 @@ impl Router {
         }
         (route.on_send)(Arc::downgrade(&connection));
         let sent = BootTime::now();
-        let reply = self.exchange(master, &connection, route, command, is_asking).await;
-        let value = self.judge(master, &connection, route.lane, reply)?;
-        Ok(RawReply { sent, value, master: Some(Arc::clone(master)) })
+        let reply = self.exchange(master, &connection, route, batch).await;
+        let Replies { value, reads } = self.judge(master, &connection, route.lane, reply)?;
+        Ok(RawReply { sent, value, reads, master: Some(Arc::clone(master)) })
     }
 
     /// Refuses the reply of a replaced master, and drops the connections that a reply outdates.
@@ -256,8 +261,8 @@ impl Router {
         master: &Arc<Master>,
         connection: &Connection,
         lane: Lane,
-        reply: Result<Value, Error>,
-    ) -> Result<Value, Error> {
+        reply: Result<Replies, Error>,
+    ) -> Result<Replies, Error> {
         if reply.as_ref().err().is_none_or(|error| !matches!(error.code(), None | Some("MOVED"))) {
             self.opener.set_replied();
         }
@@ -280,16 +285,15 @@ impl Router {
         master: &Master,
         connection: &Arc<Connection>,
         route: Route<'_>,
-        command: &Cmd,
-        is_asking: bool,
-    ) -> Result<Value, Error> {
+        batch: Batch<'_>,
+    ) -> Result<Replies, Error> {
         let was_idle = route.lane != Lane::Guards && connection.is_idle();
         let patience = if was_idle { route.patience.min(MAX_IDLE_SILENCE) } else { route.patience };
         let mut reply = std::pin::pin!(async {
             // The replies to a long row of cancelled requests must not look like silence.
             match route.lane == Lane::Requests && is_crowded(connection) {
-                true => Arc::clone(connection).send_in_task(command.clone(), is_asking).await,
-                false => connection.send(command, is_asking).await,
+                true => Arc::clone(connection).send_in_task(batch).await,
+                false => connection.send(batch).await,
             }
         });
         let heard = connection.last_reply();

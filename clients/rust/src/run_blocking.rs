@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::hold::Hold;
 use crate::lock::Lock;
-use redis::{Cmd, FromRedisValue};
+use redis::{Cmd, FromRedisValue, Value};
 use std::sync::LazyLock;
 use tokio::runtime::{Builder, Runtime};
 
@@ -30,6 +30,23 @@ impl Lock {
         let guard = RUNTIME.block_on(self.acquire())?;
         let result = work(&guard);
         RUNTIME.block_on(guard.finish(result))
+    }
+
+    /// Works like [`Lock::update`], but runs `function` on this thread. A lost lock does not
+    /// interrupt `function`, but its writes then do not run.
+    ///
+    /// # Panics
+    ///
+    /// Panics when called from async code.
+    pub fn update_blocking<R: FromRedisValue, E: From<Error>>(
+        &self,
+        reads: &[Cmd],
+        replicas: Option<u8>,
+        function: impl FnOnce(R) -> Result<Vec<Cmd>, E>,
+    ) -> Result<Vec<Value>, E> {
+        let mut guard = RUNTIME.block_on(self.acquire_with(reads))?;
+        let writes = RUNTIME.block_on(guard.read()).map_err(E::from).and_then(function);
+        RUNTIME.block_on(guard.finish_with(writes, replicas))
     }
 }
 

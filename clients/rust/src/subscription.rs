@@ -1,6 +1,7 @@
 //! Listens for the messages of `NOTIFY`, on one connection for each master.
 
 use crate::background::Background;
+use crate::batch::Batch;
 use crate::clock::BootTime;
 use crate::connection::{BACK_OFF, Connection, MAX_IDLE_SILENCE, MAX_SILENCE};
 use crate::endpoint::Endpoint;
@@ -200,7 +201,7 @@ async fn outlast_silence<F: Future<Output = Result<Connection, Error>>>(
     open_after: impl Fn(Duration) -> F,
 ) -> Option<Connection> {
     let ping = redis::cmd("PING");
-    let mut reply = std::pin::pin!(silent.send(&ping, false));
+    let mut reply = std::pin::pin!(silent.send(Batch::of(&ping)));
     let mut pause = Duration::ZERO;
     loop {
         tokio::select! {

@@ -1,5 +1,6 @@
 //! Sends the commands of a quorum, and collects their replies.
 
+use crate::batch::Batch;
 use crate::clock::{BootTime, sleep_until};
 use crate::connection::Connection;
 use crate::error::Error;
@@ -41,7 +42,7 @@ pub(super) async fn call(node: &Arc<Master>, command: &Cmd) -> CallResult {
     };
     tokio::select! {
         biased;
-        reply = connection.send(command, false) => reply,
+        reply = connection.send(Batch::of(command)) => reply.map(|it| it.value),
         silence = dead => Err(silence),
     }
 }

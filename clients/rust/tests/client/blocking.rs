@@ -1,7 +1,7 @@
 //! Tests locks in programs without an async runtime.
 
 use super::support::Server;
-use super::{KEY, SHORT, expect_extension, kind_of, seat, until};
+use super::{KEY, SHORT, client_of, expect_extension, kind_of, seat, until};
 use redis::cmd;
 use redis_lock_client::{Error, ErrorKind, Hold};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -36,4 +36,19 @@ fn a_try_gets_the_lock_of_work_that_has_panicked() {
         let panics = |_: &Hold| -> Result<(), Error> { resume_unwind(Box::new(())) };
         assert!(catch_unwind(AssertUnwindSafe(|| lock.run_blocking(panics))).is_err());
     }
+}
+
+#[test]
+fn the_function_of_an_update_runs_on_this_thread_and_may_take_locks() -> Result<(), Error> {
+    let server = Server::start();
+    let mut client = server.client();
+    client.say("SET count 4");
+    let add = |(count,): (i64,)| {
+        let other = client_of(server.port()).lock("other");
+        other.run_blocking(|_| Ok::<_, Error>(vec![redis::Cmd::set("count", count + 1)]))
+    };
+    let replies = seat(server.port()).update_blocking(&[redis::Cmd::get("count")], None, add)?;
+    assert_eq!(replies, [redis::Value::Okay]);
+    assert_eq!((client.text("GET count").as_str(), client.exists(KEY)), ("5", false));
+    Ok(())
 }

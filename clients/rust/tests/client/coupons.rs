@@ -61,7 +61,7 @@ async fn each_user_gets_one_coupon_while_the_stock_lasts() -> Outcome {
     assert!(claim(&locks, "alice").await?);
     assert!(!claim(&locks, "bob").await?);
     expect_only_alice_won(&server, "0");
-    assert_eq!(calls_of(&mut server.client(), "lock.commit"), 1);
+    assert_eq!(calls_of(&mut server.client(), "lock.commit"), 2, "the second one confirms");
     Ok(())
 }
 
@@ -74,7 +74,7 @@ async fn a_claim_settles_a_commit_whose_reply_is_lost() -> Outcome {
     assert!(claim(&client_of(proxy.port()), "alice").await?);
     assert_eq!(proxy.lost_replies(), 1);
     expect_only_alice_won(&server, "4");
-    assert_eq!(calls_of(&mut server.client(), "lock.commit"), 1);
+    assert_eq!(calls_of(&mut server.client(), "lock.commit"), 2, "the second one confirms");
     Ok(())
 }
 

@@ -25,6 +25,7 @@ mod sentinel;
 mod slowness;
 #[cfg(feature = "tls")]
 mod tls;
+mod updates;
 mod waiting;
 
 use redis_lock_client::{Client, Error, ErrorKind, Guard, Hold, Lock};

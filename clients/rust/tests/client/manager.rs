@@ -1,8 +1,10 @@
 //! Tests a client that uses the program's connection manager.
 
 use super::support::Server;
+use super::updates::count;
 use super::{
-    KEY, LONG, SECOND, WAIT, confirm_without_replicas, expect_waiters, kind_of, release, until,
+    KEY, LONG, SECOND, WAIT, calls_of, confirm_without_replicas, expect_waiters, kind_of, release,
+    until,
 };
 use redis_lock_client::{Client, ErrorKind};
 
@@ -38,4 +40,16 @@ async fn a_manager_waits_writes_and_hears_of_a_loss_on_its_one_connection() {
     release(lock.acquire().await.expect("a free lock")).await;
     assert_eq!(client.info("total_connections_received"), connections);
     assert_eq!(kind_of(lock.session().acquire().await), Some(ErrorKind::InvalidInput));
+}
+
+#[tokio::test]
+async fn a_manager_takes_both_shortcuts_of_an_update() {
+    let server = Server::start();
+    let mut client = server.client();
+    client.say("SET count 4");
+    let redis = redis::Client::open(("127.0.0.1", server.port())).expect("an address");
+    let manager = redis.get_connection_manager().await.expect("a connection");
+    count(&Client::from_manager(manager).lock(KEY)).await.expect("a free lock");
+    assert_eq!(["lock.guard", "lock.release"].map(|name| calls_of(&mut client, name)), [1, 0]);
+    assert_eq!((client.text("GET count").as_str(), client.exists(KEY)), ("5", false));
 }
