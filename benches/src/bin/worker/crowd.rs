@@ -25,6 +25,13 @@ impl Round {
         let new_key = || format!("{}:{}", self.key, USED_KEYS.fetch_add(1, Relaxed));
         (Instant::now() < self.end).then(new_key)
     }
+
+    async fn work(&self) {
+        // Even a sleep of 0 waits for the timer's next tick.
+        if !self.work.is_zero() {
+            sleep(self.work).await;
+        }
+    }
 }
 
 pub fn serve(runtime: &Runtime, clients: &Clients, arguments: &Arguments) -> Result<()> {
@@ -52,7 +59,7 @@ pub fn serve(runtime: &Runtime, clients: &Clients, arguments: &Arguments) -> Res
 async fn with_package(client: Client, round: Round) -> Result<()> {
     while let Some(key) = round.next_key() {
         let guard = client.lock(&key).ttl(TTL).acquire().await?;
-        sleep(round.work).await;
+        round.work().await;
         guard.release().await?;
     }
     Ok(())
@@ -61,7 +68,7 @@ async fn with_package(client: Client, round: Round) -> Result<()> {
 async fn with_peer(manager: LockManager, round: Round) -> Result<()> {
     while let Some(key) = round.next_key() {
         let guard = manager.acquire(key.as_bytes(), TTL).await?;
-        sleep(round.work).await;
+        round.work().await;
         guard.release().await;
     }
     Ok(())

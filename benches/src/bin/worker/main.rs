@@ -5,6 +5,7 @@
 
 mod crowd;
 mod held;
+mod jobs;
 mod turns;
 
 use clap::{Parser, ValueEnum};
@@ -42,6 +43,7 @@ enum Workload {
     Turns,
     Reads,
     Crowd,
+    Jobs,
     Held,
 }
 
@@ -69,6 +71,13 @@ fn main() -> Result<()> {
             turns::serve(&runtime, &clients, Some(reader), &arguments)
         }
         (Workload::Crowd, _) => crowd::serve(&runtime, &clients, &arguments),
+        (Workload::Jobs, _) => {
+            let library = redis::Client::open(address)?;
+            // The default of half a second would end the worker on a busy machine.
+            let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
+            let data = library.get_multiplexed_async_connection_with_config(&config);
+            jobs::serve(&runtime, &clients, &runtime.block_on(data)?, &arguments)
+        }
         (Workload::Held, Side::Ours) => held::serve(&runtime, &clients.ours, &arguments.key),
         (Workload::Held, _) => Err("only the package keeps locks".into()),
     }
