@@ -61,6 +61,13 @@ def test_first_lock(server: Server, number: int) -> None:
     assert server.call("GET", "seat:42:guest") == "alice"
 
 
+def test_update(server: Server, locks: redislock.Locks) -> None:
+    server.call("SET", "visits", 41)
+    (example,) = examples(PAGE, "## Update")
+    exec(example, {"locks": locks})
+    assert server.call("GET", "visits") == "42"
+
+
 def test_options(server: Server, locks: redislock.Locks) -> None:
     server.call("SET", "prices:tea", 3)
     server.call("LOCK.ACQUIRE", "prices", "other", 600_000, "SHARED")

@@ -46,8 +46,8 @@ def report(word: str) -> Generator[None]:
         say(word, "ok")
 
 
-def request(method: Any, words: list[str]) -> Any:
-    """Calls `lock` or `acquire` with the keys and options that the words name."""
+def request(method: Any, words: list[str], *rest: object) -> Any:
+    """Calls `lock`, `acquire` or `update` with the keys and options that the words name."""
     given = dict(word.split("=") for word in words)
     options: Any = {name: int(given[name]) / 1000 for name in TIMES if name in given}
     options["shared"] = "shared" in given
@@ -55,7 +55,7 @@ def request(method: Any, words: list[str]) -> Any:
         options["limit"] = int(given["limit"])
     if "name" in given:
         options["name"] = given["name"]
-    return method(*given["key"].split(","), **options)
+    return method(*given["key"].split(","), *rest, **options)
 
 
 def chain(line: list[str]) -> list[list[str]]:
@@ -230,22 +230,66 @@ async def run_job_async(hold: Any, given: dict[str, str]) -> None:
             result = await steps.send(result)
 
 
+def is_update(given: dict[str, str]) -> bool:
+    return "update" in given or "claim_in_update" in given
+
+
+def reads_of(given: dict[str, str]) -> list[Any]:
+    if user := given.get("claim_in_update"):
+        return [("HEXISTS", "{k}winners", user), ("GET", "{k}stock")]
+    return [("GET", given["update"])]
+
+
+def writes_of(given: dict[str, str], replies: list[Any]) -> list[Any]:
+    if user := given.get("claim_in_update"):
+        if replies[0]:
+            return [("HEXISTS", "{k}winners", user)]
+        return [("DECR", "{k}stock"), ("HINCRBY", "{k}winners", user, 1)] if int(replies[1]) > 0 else []
+    key = given["update"]
+    write = "SET", key, int(replies[0] or 0) + 1
+    match given.get("writes"):
+        case "none":
+            return []
+        case "raise":
+            raise RuntimeError("the function has failed")
+        case "halt":
+            return [write, ("HINCRBY", key, "f", 1), ("DEL", key)]
+    return [write]
+
+
+def tell_update(given: dict[str, str], replies: list[Any]) -> None:
+    if replies:
+        tell(given, "ran" if "update" in given else "won")
+
+
 def call(locks: Locks, words: list[str]) -> None:
     given = dict(word.split("=") for word in words)
     cancel_at = math.inf
     if float(given.get("cancel", "inf")) < float(given.get("wait", "inf")):  # Nothing else cancels a thread's wait.
         words = [*words, f"wait={given['cancel']}"]
         cancel_at = time.monotonic() + int(given["cancel"]) / 1000
+
+    def decide(replies: list[Any]) -> list[Any]:
+        nonlocal cancel_at
+        tell(given, "held", 0)
+        cancel_at = math.inf
+        time.sleep(int(given["work"]) / 1000)
+        tell(given, "done")
+        return writes_of(given, replies)
+
     tell(given, "asks")
     try:
-        with request(locks.lock, words) as hold:
-            tell(given, "held", hold.token)
-            cancel_at = math.inf
-            try:
-                run_job(hold, given)
-                hold.wait_lost(int(given["work"]) / 1000)
-            finally:
-                tell(given, "done")
+        if is_update(given):
+            tell_update(given, request(locks.update, words, reads_of(given), decide))
+        else:
+            with request(locks.lock, words) as hold:
+                tell(given, "held", hold.token)
+                cancel_at = math.inf
+                try:
+                    run_job(hold, given)
+                    hold.wait_lost(int(given["work"]) / 1000)
+                finally:
+                    tell(given, "done")
     except Exception as error:
         tell(given, "result", "cancelled" if time.monotonic() >= cancel_at else KINDS.get(type(error), "error"), error)
     else:
@@ -263,15 +307,28 @@ async def call_async(locks: AsyncLocks, words: list[str]) -> None:
     tell(given, "asks")
     if "cancel" in given and (task := asyncio.current_task()):
         task.get_loop().call_later(int(given["cancel"]) / 1000, task.cancel)
+
+    async def decide(replies: list[Any]) -> list[Any]:
+        tell(given, "held", 0)
+        try:
+            block_loop(given.get("busy"))
+            await asyncio.sleep(int(given["work"]) / 1000)
+        finally:
+            tell(given, "done")
+        return writes_of(given, replies)
+
     try:
-        async with request(locks.lock, words) as hold:
-            tell(given, "held", hold.token)
-            try:
-                block_loop(given.get("busy"))
-                await run_job_async(hold, given)
-                await asyncio.sleep(int(given["work"]) / 1000)
-            finally:
-                tell(given, "done")
+        if is_update(given):
+            tell_update(given, await request(locks.update, words, reads_of(given), decide))
+        else:
+            async with request(locks.lock, words) as hold:
+                tell(given, "held", hold.token)
+                try:
+                    block_loop(given.get("busy"))
+                    await run_job_async(hold, given)
+                    await asyncio.sleep(int(given["work"]) / 1000)
+                finally:
+                    tell(given, "done")
     except asyncio.CancelledError:
         tell(given, "result", "cancelled")
     except Exception as error:

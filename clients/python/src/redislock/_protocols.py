@@ -1,9 +1,10 @@
 """Types for code that accepts the real locks, those in memory, or a fake of its own."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, Protocol, Unpack
 
-from ._options import Commands, Key, Options, Word
+from ._options import CommandList, Commands, Key, Options, Word
 
 
 class _Held(Protocol):
@@ -26,6 +27,15 @@ class LocksProtocol(Protocol):
 
     def lock(self, *keys: Key, **options: Unpack[Options]) -> AbstractContextManager[HoldProtocol, None]: ...
     def acquire(self, *keys: Key, **options: Unpack[Options]) -> HoldProtocol: ...
+    def update(
+        self,
+        key: Key,
+        reads: CommandList,
+        function: Callable[[list[Any]], CommandList],
+        *,
+        replicas: int | None = None,
+        **options: Unpack[Options],
+    ) -> list[Any]: ...
     def close(self) -> None: ...
 
 
@@ -43,4 +53,13 @@ class AsyncLocksProtocol(Protocol):
 
     def lock(self, *keys: Key, **options: Unpack[Options]) -> AbstractAsyncContextManager[AsyncHoldProtocol, None]: ...
     async def acquire(self, *keys: Key, **options: Unpack[Options]) -> AsyncHoldProtocol: ...
+    async def update(
+        self,
+        key: Key,
+        reads: CommandList,
+        function: Callable[[list[Any]], CommandList | Awaitable[CommandList]],
+        *,
+        replicas: int | None = None,
+        **options: Unpack[Options],
+    ) -> list[Any]: ...
     async def close(self) -> None: ...

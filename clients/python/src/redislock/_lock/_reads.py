@@ -10,9 +10,10 @@ smismember sort_ro spexpiretime spttl srandmember sscan strlen sttl substr sunio
 xpending xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex
 zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion
 """
+_NAMES = frozenset(_READS.split())
 
 
 def is_read(name: object) -> bool:
     """An unknown command counts as a write."""
     text = name.decode(errors="replace") if isinstance(name, bytes) else str(name)
-    return text.lower() in _READS.split()
+    return text.lower() in _NAMES

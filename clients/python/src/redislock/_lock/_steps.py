@@ -72,6 +72,8 @@ def send(request: Request, call: Call, *, direct: bool = True) -> Steps[Call]:
         return call
     timed_out = Call(call.key, call.words, call.time_left)  # The thread may still write to the old Call.
     timed_out.is_delivered = call.is_delivered
+    timed_out.reads = call.reads
+    timed_out.outcomes = call.outcomes[:1]
     timed_out.error = runtime.router.connector.silence()
     return timed_out
 
@@ -127,6 +129,8 @@ def _loss_replaces(request: Request, error: BaseException | None) -> bool:
     """An exit, a cancellation or the error of a write must reach its handler, and one LockLost is enough."""
     if isinstance(error, LockLost):
         return request.has_unsettled_write
+    if request.ends_with_commit:
+        return False
     return error is None or (isinstance(error, Exception) and not _is_of_write(error))
 
 

@@ -7,14 +7,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from .._errors import keeps_connection
 from .._native import NoThread, start_thread
 from .._system._background import Timer
 from .._system._clock import now
-from ._call import GLANCE, Call
+from ._call import GLANCE, Call, first_reply
 from ._client import Connector
 from ._connection import IDLE_AFTER, Connection
+from ._loop_pool import await_outcome
 from ._master import Master
+from ._sync_pool import read_outcome
 
 MAX_BLOCKERS = 8  # for all masters and loops together
 BLOCKER_PAUSE = 10.0  # before a master that has refused a connection is asked for another one
@@ -52,6 +53,14 @@ class BlockedCall(Call):
     @property
     def is_awaited(self) -> bool:
         return self.patience() > 0 and not self.blocker.master.health.voids(self.blocker.connection, self)
+
+    @property
+    def is_answered(self) -> bool:
+        return len(self.outcomes) > len(self.reads)
+
+    def record(self, outcome: object) -> None:
+        self.outcomes.append(outcome)
+        self.blocker.connection.used_at = now()
 
 
 class Blockers:
@@ -110,20 +119,22 @@ class Blockers:
         try:
             if not call.is_awaited or call.time_left() <= 0:
                 raise self._connector.silence()
-            raw.send_command(*call.begin(blocker.master.address))
-            while not raw.can_read(max(0, min(GLANCE, call.patience()))):
-                if not call.is_awaited:
+            self._connector.send(raw, call.begin(blocker.master.address), *call.reads)
+            while not call.is_answered:
+                if raw.can_read(max(0, min(GLANCE, call.patience()))):
+                    call.record(read_outcome(blocker.connection))
+                elif not call.is_awaited:
                     raise self._connector.silence()
-            reply = raw.read_response()
         except BaseException as error:
             self._end_with(blocker, error)
             raise
-        return self._accept(call, reply)
+        return self._accept(call)
 
     async def exchange_async(self, call: BlockedCall) -> Any:
         try:
             async with asyncio.timeout(call.patience()):
-                await self._connector.send_async(call.blocker.connection.raw, call.begin(call.blocker.master.address))
+                words = call.begin(call.blocker.master.address)
+                await self._connector.send_async(call.blocker.connection.raw, words, *call.reads)
         except BaseException as error:
             self._end_with(call.blocker, error)
             raise
@@ -139,18 +150,20 @@ class Blockers:
 
     async def _read_async(self, call: BlockedCall) -> Any:
         """Reads in short turns, because nothing tells this task that the call is no longer awaited."""
+        raw = call.blocker.connection.raw
         try:
             while call.is_awaited:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(min(GLANCE, call.patience())):
-                        reply = await call.blocker.connection.raw.read_response(disconnect_on_error=False)
+                        while not call.is_answered:
+                            call.record(await await_outcome(raw.read_response(disconnect_on_error=False)))
                     break
             else:
                 raise self._connector.silence()
         except Exception as error:
             self._end_with(call.blocker, error)
             raise
-        return self._accept(call, reply)
+        return self._accept(call)
 
     def sweep(self) -> None:
         """Closes the unused blockers that are idle or outdated. Those in use close after their command."""
@@ -158,20 +171,16 @@ class Blockers:
             if not blocker.is_usable and self._claim(blocker):
                 self._close(blocker)
 
-    def _accept(self, call: BlockedCall, reply: Any) -> Any:
+    def _accept(self, call: BlockedCall) -> Any:
         blocker = call.blocker
-        blocker.connection.used_at = now()
         self._put_back(blocker)
+        reply = first_reply(call.outcomes)
         if blocker.master.health.voids(blocker.connection, call):
             raise self._connector.silence()
         return reply
 
     def _end_with(self, blocker: Blocker, error: BaseException) -> None:
         """Leaves the master's health alone, so that the extensions keep their connections."""
-        if isinstance(error, Exception) and keeps_connection(error):
-            blocker.connection.used_at = now()
-            self._put_back(blocker)
-            return
         self._close(blocker)
         if isinstance(error, self._connector.library.ConnectionError) and blocker.connection.used_at is None:
             self._record_refusal(blocker)  # Without a handshake, a full server refuses the first command.

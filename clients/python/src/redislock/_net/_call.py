@@ -1,7 +1,7 @@
 """A command, its outcome, and the time that is left for it."""
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from .._system._attempt import Attempt
@@ -11,6 +11,8 @@ from ._client import MAX_SILENCE, Address
 GLANCE = 0.1  # how soon a thread that waits for a socket notices that it should stop
 MIN_GLANCE = 0.001
 MIN_NAP = 0.25
+LARGE = 16384  # Sending more bytes can block.
+NUMBER_SIZE = 8  # the bytes that a number in a command is taken to have
 
 
 class Call:
@@ -22,6 +24,7 @@ class Call:
     done = False
 
     # What the maker of the call asks for.
+    reads: Sequence[Sequence[object]] = ()  # follow it in the same write, unless it is `repeated`; it must travel alone
     urgent = True  # others may wait for it, so it goes before requests that only enter or stay in a queue
     repeatable = True  # it does no harm if it runs twice
     travels_alone = True  # it joins no batch
@@ -39,17 +42,25 @@ class Call:
     opening: Attempt[None] | None = None  # the first opening that it has waited for at the current master
     address: Address = ()  # where the last copy was sent
     sent_at = 0.0  # and when; 0 if no socket has carried it
+    outcomes: list[Any]  # if reads have followed that copy: its own reply or error and then theirs, as they arrive
 
     def __init__(self, key: bytes, words: Sequence[object], time_left: Callable[[], float]) -> None:
         self.key = key
         self.words = words
         self.time_left = time_left
+        self.outcomes = []
+
+    @property
+    def lacks_reads(self) -> bool:
+        """Whether the command has got its reply, but a read behind it has not. `error` is then that of the read."""
+        return 0 < len(self.outcomes) <= len(self.reads)
 
     def begin(self, address: Address) -> Sequence[object]:
         """Returns the words, in the moment before they are sent. Check `time_left` afterwards."""
         self.sent_at = now()
         self.is_delivered = True
         self.address = address
+        self.outcomes = []
         return self.words
 
     def abandon(self) -> None:
@@ -99,6 +110,17 @@ class PatientCall(Call):
         left = max(min(left, MAX_SILENCE), self._end() - time)
         self._last_look = left, time
         return left
+
+
+def first_reply(outcomes: Sequence[object]) -> Any:
+    """Returns the reply to a command that reads have followed, or raises its error. Theirs do not count."""
+    if isinstance(outcomes[0], Exception):
+        raise outcomes[0]
+    return outcomes[0]
+
+
+def is_large(words: Iterable[object]) -> bool:
+    return sum(len(word) if isinstance(word, str | bytes | memoryview) else NUMBER_SIZE for word in words) >= LARGE
 
 
 def nap(left: float) -> float:

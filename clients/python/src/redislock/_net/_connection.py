@@ -22,7 +22,7 @@ class Connection:
         self.opened_at = now()
         self.used_at: float | None = None  # None until the connection has worked
         self.aside_at = 0.0  # when it was last set aside, to await replies that nobody needs
-        self.owed = 0  # the number of those replies
+        self.owed = 0  # the number of those replies, or of those that a call still awaits
 
     @property
     def heard_at(self) -> float:

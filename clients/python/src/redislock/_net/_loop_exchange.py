@@ -8,11 +8,11 @@ from typing import Any
 
 from .._errors import is_timeout, keeps_connection
 from .._system._clock import now
-from ._call import Call
+from ._call import Call, first_reply
 from ._client import SHORT_TIMEOUT, Address, Connector, Reading
 from ._connection import Connection
 from ._health import Health
-from ._loop_pool import LoopPool
+from ._loop_pool import LoopPool, await_outcome
 from ._loop_turns import TURN, Alarm, Turns, Waiter
 
 
@@ -73,7 +73,7 @@ class LoopExchange:
             self.pool.record_reply(connection, call)
             return reply
         except (TimeoutError, asyncio.CancelledError) as error:
-            self._stop_waiting(connection, call, is_silent=isinstance(error, TimeoutError))
+            self._stop_waiting(connection, call, is_silent=isinstance(error, TimeoutError), owed=connection.owed)
             raise
         except self._connector.errors as error:
             if keeps_connection(error):
@@ -94,10 +94,19 @@ class LoopExchange:
     async def _ask(self, connection: Connection, call: Call, words: Sequence[object]) -> Any:
         patience = connection.patience(call, self._connector.timeout)
         reading = Reading(connection.raw)
+        reads = () if call.repeated else call.reads
+        outcomes = call.outcomes
+        connection.owed = 1 + len(reads)
         async with asyncio.timeout(None) as limit:
             alarm = _expire(limit, lambda: min(call.time_left(), reading.heard_at + patience - now()))
             try:
-                await self._connector.send_async(connection.raw, words)
+                await self._connector.send_async(connection.raw, words, *reads)
+                if reads:
+                    while connection.owed:
+                        outcomes.append(await await_outcome(reading))
+                        connection.owed -= 1
+                        connection.used_at = now()
+                    return first_reply(outcomes)
                 if call.repeatable:  # Only a guarded command can have a long reply.
                     return await connection.raw.read_response(disconnect_on_error=False)
                 return await reading
@@ -200,7 +209,7 @@ class LoopExchange:
                 waiter.succeed(reply)
         self.pool.record_reply(connection, waiter.call)
 
-    def _stop_waiting(self, connection: Connection, call: Call, *, is_silent: bool, owed: int = 1) -> None:
+    def _stop_waiting(self, connection: Connection, call: Call, *, is_silent: bool, owed: int) -> None:
         if is_silent:
             self._health.record_failure(connection, call, is_silent=True)
         if connection.raw.is_connected:  # The library closes it if the command was not sent completely.

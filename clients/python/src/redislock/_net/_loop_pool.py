@@ -1,7 +1,7 @@
 """The connections of one event loop to one master."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import suppress
 
 from .._errors import keeps_connection
@@ -110,7 +110,7 @@ class LoopPool:
                 if ping:
                     await connection.raw.send_command("PING")
                 while owed:
-                    await _skip_reply(connection)
+                    await await_outcome(connection.raw.read_response())
                     owed -= 1
         finally:
             del self.aside[connection]
@@ -187,9 +187,11 @@ class LoopPool:
             await connection.raw.disconnect(nowait=True)
 
 
-async def _skip_reply(connection: Connection) -> None:
+async def await_outcome(reading: Awaitable[object]) -> object:
+    """Returns the reply, also if it is an error. Raises only if the connection has failed."""
     try:
-        await connection.raw.read_response()
+        return await reading
     except Exception as error:
-        if not keeps_connection(error):
-            raise
+        if keeps_connection(error):
+            return error
+        raise

@@ -5,7 +5,7 @@ from typing import Any
 
 from .._errors import keeps_connection
 from .._system._clock import now
-from ._call import Call
+from ._call import Call, first_reply
 from ._client import Address, Connector, last_arrival
 from ._connection import Connection
 from ._health import Health
@@ -28,6 +28,8 @@ class SyncExchange:
 
     def send(self, connection: Connection, call: Call, *, asking: bool = False) -> Any:
         """Sends the call on a taken connection, and returns its reply. With `asking`, ASKING goes first."""
+        if call.reads and not (asking or call.repeated):  # ASKING would not apply to the reads.
+            return self._send_with_reads(connection, call)
         # A signal handler can raise anywhere. So `dispose` always names what is safe for the connection just now.
         dispose = self._pool.close
         parts = ("ASKING", "command") if asking else ("command",)
@@ -42,6 +44,7 @@ class SyncExchange:
                 if not is_command:
                     words = ["ASKING"]
                 connection.raw.send_command(*words)
+                connection.owed = 1
                 if call.repeatable:  # If a signal handler raises now, the release needs this connection.
                     dispose = self._pool.set_aside
                 if not self._await_reply(connection, call):
@@ -66,6 +69,38 @@ class SyncExchange:
         finally:
             dispose(connection)
         raise self._connector.silence()
+
+    def _send_with_reads(self, connection: Connection, call: Call) -> Any:
+        """Works like `send`, and raises unless each read has got a reply too."""
+        dispose = self._pool.close
+        try:
+            words = call.begin(self._address)
+            outcomes = call.outcomes
+            if call.time_left() <= 0:
+                dispose = self._pool.put_back
+            else:
+                self._connector.send(connection.raw, words, *call.reads)
+                connection.owed = 1 + len(call.reads)
+                while connection.owed:
+                    dispose = self._pool.set_aside
+                    if not self._await_reply(connection, call):
+                        self._health.record_failure(connection, call, is_silent=True)
+                        break
+                    dispose = self._pool.close
+                    outcomes.append(read_outcome(connection))
+                    connection.owed -= 1
+                    self._pool.record_reply(connection, call)
+                else:
+                    dispose = self._pool.put_back
+        except self._connector.errors:
+            self._health.record_failure(connection, call, is_silent=False)
+            dispose = self._pool.close
+            raise
+        finally:
+            dispose(connection)
+        if len(outcomes) <= len(call.reads):
+            raise self._connector.silence()
+        return first_reply(outcomes)
 
     def send_batch(self, connection: Connection, calls: list[Call]) -> list[tuple[Call, object]]:
         """Sends the calls in one write on a taken connection. Returns the reply or the error of each that was sent."""
@@ -98,7 +133,8 @@ class SyncExchange:
         if owed:
             self._health.record_failure(connection, whole, is_silent=True)
             self.pace.record_trouble()
-            self._pool.set_aside(connection, owed)
+            connection.owed = owed
+            self._pool.set_aside(connection)
         else:
             self._pool.record_reply(connection, whole)
             self.pace.record((now() - whole.sent_at) / size)

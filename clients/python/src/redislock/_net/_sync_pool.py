@@ -172,15 +172,18 @@ class SyncPool:
         except self._connector.errors:
             self.close(connection)
         else:
+            connection.owed = 1
             self.set_aside(connection)
 
-    def set_aside(self, connection: Connection, owed: int = 1) -> None:
-        """Keeps a silent connection open. The server may only be slow, and may have no room for another."""
+    def set_aside(self, connection: Connection) -> None:
+        """Keeps a silent connection open. The server may only be slow, and may have no room for another.
+
+        Its `owed` must be right, or a later call would get the reply to an earlier one.
+        """
         if self._health.outdates(connection) or len(self._aside) >= MAX_ASIDE:
             self.close(connection)
         else:
             connection.aside_at = now()
-            connection.owed = owed
             self._aside.append(connection)
 
     def read_late_replies(self) -> None:
