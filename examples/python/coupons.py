@@ -3,23 +3,32 @@
 import os
 import sys
 import time
+from typing import Any
 
 import redis
 
 import redislock
 
 
+def try_claim(locks: redislock.Locks, user: str) -> bool:
+    has_won = ("SISMEMBER", "{sale}:winners", user)
+
+    def decide(replies: list[Any]) -> list[tuple[str, ...]]:
+        is_winner, stock = replies
+        if is_winner:  # An earlier try has run. A commit of this read confirms its writes.
+            return [has_won]
+        if int(stock or 0) <= 0:
+            return []
+        return [("DECR", "{sale}:stock"), ("SADD", "{sale}:winners", user)]
+
+    return bool(locks.update("{sale}:lock", [has_won, ("GET", "{sale}:stock")], decide, wait=60))
+
+
 def claim(locks: redislock.Locks, user: str) -> bool:
     """Returns whether the user has a coupon. After an error, tell the user neither yes nor no, and call it again."""
     for _ in range(20):
         try:
-            with locks.lock("{sale}:lock", wait=60) as hold:
-                if hold.guard("SISMEMBER", "{sale}:winners", user):  # An earlier try may have run.
-                    return True
-                if int(hold.guard("GET", "{sale}:stock") or 0) <= 0:
-                    return False
-                hold.commit(("DECR", "{sale}:stock"), ("SADD", "{sale}:winners", user))
-                return True
+            return try_claim(locks, user)
         except redislock.Unconfirmed, redislock.LockLost:
             pass
         except redis.ResponseError as error:
