@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 import held
+import jobs
 import own_keys
 import redis
 import redis.asyncio
@@ -76,6 +77,21 @@ def serve_crowd(task: Task) -> None:
         rounds.serve_threads(partial(own_keys.take_locks, lock_of, keys, task.work), task.callers, own_keys.report)
 
 
+def serve_jobs(task: Task) -> None:
+    client = task.client(max_connections=task.callers)
+    job: jobs.Job
+    if task.side == "ours":
+        job = partial(jobs.update, redislock.AsyncLocks(client) if task.is_async else redislock.Locks(client))
+    else:
+        job = partial(jobs.increment_async if task.is_async else jobs.increment, client, task.lock_of(client))
+    # In each round, each caller takes one key.
+    keys = itertools.cycle([task.key.replace("#", str(number)) for number in range(task.callers)])
+    if task.is_async:
+        asyncio.run(rounds.serve_tasks(partial(jobs.repeat_async, job, keys), task.callers, own_keys.report))
+    else:
+        rounds.serve_threads(partial(jobs.repeat, job, keys), task.callers, own_keys.report)
+
+
 def serve_held(task: Task) -> None:
     if task.side != "ours":
         sys.exit("Only the package keeps locks.")
@@ -87,7 +103,13 @@ def serve_held(task: Task) -> None:
 
 def main(name: str, side: str, port: str, key: str, callers: str, work: str, workload: str) -> None:
     workloads: dict[str, Callable[[Task], None]]
-    workloads = {"turns": serve_turns, "reads": serve_reads, "crowd": serve_crowd, "held": serve_held}
+    workloads = {
+        "turns": serve_turns,
+        "reads": serve_reads,
+        "crowd": serve_crowd,
+        "jobs": serve_jobs,
+        "held": serve_held,
+    }
     if workload not in workloads:
         sys.exit(f"There is no workload '{workload}'.")
     task = Task(name == "asyncio", name == "python-wait", side, int(port), key, int(callers), float(work))

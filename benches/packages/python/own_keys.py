@@ -12,7 +12,8 @@ def take_locks(lock_of: LockOf, keys: Iterator[str], work: float, end: float) ->
     count = 0
     while time.monotonic() < end:
         with lock_of(next(keys)):
-            time.sleep(work)
+            if work:
+                time.sleep(work)
         count += 1
     return count
 
@@ -21,7 +22,8 @@ async def take_locks_async(lock_of: LockOf, keys: Iterator[str], work: float, en
     count = 0
     while time.monotonic() < end:
         async with lock_of(next(keys)):
-            await asyncio.sleep(work)
+            if work:
+                await asyncio.sleep(work)
         count += 1
     return count
 
