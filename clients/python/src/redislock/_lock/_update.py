@@ -15,7 +15,7 @@ from ._steps import Steps, check
 
 def checked_reads(reads: CommandList, encode: Callable[[Word], object]) -> list[Sequence[Word]]:
     """Returns a copy, so that a later change by the program cannot pass the check."""
-    if not isinstance(reads, list | tuple) or not all(map(_guarded.is_command, reads)):
+    if not isinstance(reads, (list, tuple)) or not all(map(_guarded.is_command, reads)):
         raise TypeError('reads must be a list with one tuple for each command, such as [("GET", "key")]')
     for name, *arguments in reads:
         if not is_read(name):
@@ -40,7 +40,7 @@ def read(request: Request) -> Steps[list[Any]]:
 
 def write(request: Request, writes: CommandList, replicas: int | None) -> Steps[list[Any]]:
     """Commits the writes, if there are any. The caller must then run `release`."""
-    if not isinstance(writes, list | tuple):
+    if not isinstance(writes, (list, tuple)):
         example = 'such as [("SET", "key", 1)] or []'
         raise TypeError(f"the function must return a list of commands, {example}, not {type(writes).__name__}")
     if not writes:

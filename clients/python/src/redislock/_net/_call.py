@@ -120,7 +120,10 @@ def first_reply(outcomes: Sequence[object]) -> Any:
 
 
 def is_large(words: Iterable[object]) -> bool:
-    return sum(len(word) if isinstance(word, str | bytes | memoryview) else NUMBER_SIZE for word in words) >= LARGE
+    size = 0
+    for word in words:
+        size += len(word) if isinstance(word, (str, bytes, memoryview)) else NUMBER_SIZE
+    return size >= LARGE
 
 
 def nap(left: float) -> float:
