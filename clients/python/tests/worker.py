@@ -34,14 +34,16 @@ def say(*words: object) -> None:
     os.write(1, " ".join(map(str, words)).encode() + b"\n")
 
 
+def kind_of(error: Exception) -> str:
+    return f"halted {error.command_number}" if isinstance(error, Halted) else KINDS.get(type(error), "error")
+
+
 @contextmanager
 def report(word: str) -> Generator[None]:
     try:
         yield
-    except Halted as error:
-        say(word, "halted", error.command_number, error)
     except Exception as error:
-        say(word, KINDS.get(type(error), "error"), error)
+        say(word, kind_of(error), error)
     else:
         say(word, "ok")
 
@@ -291,7 +293,7 @@ def call(locks: Locks, words: list[str]) -> None:
                 finally:
                     tell(given, "done")
     except Exception as error:
-        tell(given, "result", "cancelled" if time.monotonic() >= cancel_at else KINDS.get(type(error), "error"), error)
+        tell(given, "result", "cancelled" if time.monotonic() >= cancel_at else kind_of(error), error)
     else:
         tell(given, "result", "ok")
 
@@ -332,7 +334,7 @@ async def call_async(locks: AsyncLocks, words: list[str]) -> None:
     except asyncio.CancelledError:
         tell(given, "result", "cancelled")
     except Exception as error:
-        tell(given, "result", KINDS.get(type(error), "error"), error)
+        tell(given, "result", kind_of(error), error)
     else:
         tell(given, "result", "ok")
 
