@@ -118,6 +118,9 @@ fn commit(ctx: Context<'_>, all: &[Name<'_>]) -> Result<Reply, Error> {
         batch.run(ctx, &commands, keys);
     }
     if let Some(owner) = leaving {
+        if withheld.is_some() && needed != Some(Confirmations::One) {
+            state::inform(Event::CommitReleases(at));
+        }
         // An error would tell the client that the commands have not run. The release fails only if
         // the hold has gone meanwhile, or the engine has stopped.
         release(ctx, lock, &owner, token).ok();

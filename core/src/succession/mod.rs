@@ -8,10 +8,12 @@
 //! | The old master tells its successor how long they last. | `reign` |
 //! | A master that may have been replaced stops. | `watch`, with `look` and `ear` |
 //! | Commits and long leases wait for the replicas. | `counted` |
+//! | With confirmed grants, a grant behind a commit with RELEASE waits for them too. | `open_commits` |
 
 pub(crate) mod counted;
 pub(crate) mod ear;
 pub(crate) mod look;
+pub(crate) mod open_commits;
 pub(crate) mod pause;
 pub(crate) mod reign;
 pub(crate) mod watch;
@@ -23,6 +25,7 @@ pub(crate) struct Succession {
     pub pause: pause::Pause,
     pub watch: watch::Watch,
     pub counted: counted::Counted,
+    pub open_commits: open_commits::OpenCommits,
     pub sent: reign::Sent,
     /// The latest time of this server as a master, until a master greets it without a question.
     pub reign: Option<reign::Reign>,

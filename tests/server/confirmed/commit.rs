@@ -101,6 +101,28 @@ fn after_release_the_next_holder_has_the_lock_at_once_and_its_commit_covers_the_
     assert_eq!(alice.reply().expect("a reply"), "[1]");
 }
 
+/// A note would bring bob's hold to the second replica, but not the writes that he has read.
+#[test]
+fn after_release_the_next_grant_waits_for_each_replica_that_the_commit_waits_for() {
+    let (trio, commit) = holding(&[]);
+    let mut master = trio.client(0);
+    master.wait_for("redislock_counted_replicas", "2");
+    let mut second = pause(&trio.servers[2]);
+    {
+        // The rule outlasts the connection of the commit.
+        let mut alice = Wire::connect(trio.port(0));
+        alice.send(format!("{commit} RELEASE 2 INCR n\r\n").as_bytes()).expect("a connection");
+        until("the commit has run", || master.exists("n"));
+    }
+    let reply = master.try_call(&["LOCK.ACQUIRE", "k", "bob", "30000"]);
+    // On a slow machine, the master can have dropped the replica already.
+    assert!(reply.is_err() || master.info("redislock_counted_replicas") == "1", "{reply:?}");
+    confirmed(&mut master, "LOCK.ACQUIRE other carol 30000");
+
+    second.say("CLIENT UNPAUSE");
+    confirmed(&mut master, "LOCK.ACQUIRE k bob 30000");
+}
+
 /// Otherwise the client could act on data that a failover then loses.
 #[test]
 fn a_commit_that_only_reads_or_that_halts_waits_too() {
