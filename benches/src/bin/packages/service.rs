@@ -6,9 +6,9 @@ use redis_lock_testkit::Server;
 use redis_lock_testkit::eventually::within;
 use std::time::{Duration, Instant};
 
-/// Deletes the counters of the jobs, and returns their sum.
-const TAKE_COUNTS: &str = "local sum = 0 \
-    for _, key in ipairs(redis.call('KEYS', '*:count')) do sum = sum + redis.call('GETDEL', key) end \
+/// Returns the sum of the jobs' counters. The argument is the command that reads one.
+const SUM_COUNTS: &str = "local sum = 0 \
+    for _, key in ipairs(redis.call('KEYS', '*:count')) do sum = sum + redis.call(ARGV[1], key) end \
     return sum";
 
 /// How long the releases may lag behind. This is less than the ttl, whose end would hide a failed
@@ -85,9 +85,16 @@ impl Service {
     fn measure(&mut self, time: Duration) -> Result<Round> {
         let cpu_before = self.worker.cpu_seconds()?;
         let start = Instant::now();
-        let locks = f64::from(self.worker.count(time.as_secs_f64(), time)?);
+        self.worker.order(time.as_secs_f64())?;
+        // A peer's callers sleep between their tries, so its last jobs on one key are slow.
+        let mut rate_in_time = None;
         if let Work::Job(_) = self.work {
-            let counted: f64 = self.server.call(&["EVAL", TAKE_COUNTS, "0"])?.parse()?;
+            std::thread::sleep(time);
+            rate_in_time = Some(self.sum_counts("GET")? / start.elapsed().as_secs_f64());
+        }
+        let locks = f64::from(self.worker.await_count(time)?);
+        if let Work::Job(_) = self.work {
+            let counted = self.sum_counts("GETDEL")?;
             if counted != locks {
                 return Err(format!("{locks} jobs have counted to {counted}").into());
             }
@@ -105,12 +112,16 @@ impl Service {
         let cpu_seconds = self.worker.cpu_seconds()? - cpu_before;
         let clients: f64 = self.server.info("clients", "connected_clients")?.parse()?;
         Ok(Round {
-            locks_per_second: locks / seconds,
+            locks_per_second: rate_in_time.unwrap_or(locks / seconds),
             cpu_us_per_lock: cpu_seconds * 1e6 / locks,
             // One client is this program.
             connections: clients - 1.0,
             still_locked: f64::from(still_locked),
         })
+    }
+
+    fn sum_counts(&mut self, read: &str) -> Result<f64> {
+        Ok(self.server.call(&["EVAL", SUM_COUNTS, "0", read])?.parse()?)
     }
 
     fn keys(&mut self) -> Result<u32> {

@@ -61,6 +61,11 @@ impl Worker {
     /// Sends an order that takes this time, and returns the number of locks in the reply.
     pub fn count(&mut self, order: f64, time: Duration) -> Result<u32> {
         self.order(order)?;
+        self.await_count(time)
+    }
+
+    /// Waits for the reply to an order that takes this time, and returns its number of locks.
+    pub fn await_count(&self, time: Duration) -> Result<u32> {
         let line = self.reply(time)?;
         Ok(line.parse().map_err(|_| format!("a worker has printed {line:.200}"))?)
     }
