@@ -1,5 +1,6 @@
 """`update` takes two round trips, has the outcomes of a lock with a commit, and leaves no lock behind."""
 
+import signal
 import threading
 
 import pytest
@@ -13,6 +14,8 @@ from test_next_waiter import lengthen_blocks, provoke_block
 
 COUNT = "{k}count"
 COMMIT = rb"LOCK\.COMMIT"
+# The latest commands of a connection.
+READ_BEHIND_BLOCK = rb"\nBLOCK\r\n[^*]*\*6\s+\$10\s+LOCK\.GUARD\s[^*]*\sOWNER\s[^*]*\Z"
 ROUND_TRIP_S = 0.1
 CALLERS = 16
 
@@ -68,19 +71,23 @@ def test_update_takes_two_round_trips(scene: Scene) -> None:
     scene.setup.restrict()
     proxy = scene.setup.reroute()
     crowd = start(scene)
-    scene.server.call("SET", COUNT, 41)
-    proxy.slow_after, proxy.delay_s = rb"LOCK\.ACQUIRE\s+\$1\s+k\s", PATIENCE_S
-    call = update(crowd)
-    eventually("the read runs", lambda: "GUARD" in names(scene))
-    proxy.is_hurried.set()
-    crowd.finish()
-    crowd.pause(0.5)
-    assert call.outcome == "ok" and "ran" in call.times
-    assert count(scene) == 42
+
+    def takes_two_trips() -> bool:
+        before = count(scene)
+        scene.server.call("SLOWLOG", "RESET")
+        proxy.is_hurried.clear()
+        proxy.slow_after, proxy.delay_s = rb"LOCK\.ACQUIRE\s+\$1\s+k\s", PATIENCE_S
+        call = update(crowd)
+        eventually("the read runs", lambda: "GUARD" in names(scene))
+        proxy.is_hurried.set()
+        crowd.finish()
+        crowd.pause(0.5)
+        assert call.outcome == "ok" and "ran" in call.times
+        assert count(scene) == before + 1
+        return names(scene) == ["ACQUIRE", "GUARD", "COMMIT"]
+
     # On a busy machine, the package can take the delay for silence, and repeat its request.
-    sent = names(scene)
-    assert sent == ["ACQUIRE", "GUARD", "COMMIT"] or sent.count("ACQUIRE") > 1
-    assert sent[:2] == ["ACQUIRE", "GUARD"] and sent[-1] == "COMMIT"
+    assert any(takes_two_trips() for _ in range(5))
     assert not scene.server.call("EXISTS", "k")
     assert not scene.setup.denials()
 
@@ -88,7 +95,8 @@ def test_update_takes_two_round_trips(scene: Scene) -> None:
 @pytest.mark.setups("single", "sentinel", "cluster")
 def test_update_changes_hands_in_one_round_trip(scene: Scene) -> None:
     """Between the two commits, the server runs only the read that has waited behind the blocked request."""
-    has_come, may_pass = hold_back_commits(lengthen_blocks(scene))
+    proxy = lengthen_blocks(scene)
+    has_come, may_pass = hold_back_commits(proxy)
     crowd = start(scene)
 
     def hand_over() -> bool:
@@ -100,6 +108,7 @@ def test_update_changes_hands_in_one_round_trip(scene: Scene) -> None:
         second = update(crowd)
         scene.expect_waiters(1)
         provoke_block(scene)
+        eventually("the read follows the blocked request", lambda: proxy.working(READ_BEHIND_BLOCK))
         may_pass.set()
         crowd.finish()
         assert (first.outcome, second.outcome, count(scene)) == ("ok", "ok", before + 2)
@@ -197,11 +206,16 @@ def test_update_waits_through_a_reshard(scene: Scene) -> None:
     assert isinstance(scene.setup, Cluster)
     crowd = start(scene)
     scene.server.call("SET", COUNT, 41)
-    call = crowd.call(crowd.workers[0], "k", 2000, ttl=LONG, update=COUNT)
+    # The lock and the counter are both here, so only the commit is refused.
+    scene.take()
+    call = update(crowd)
+    scene.expect_waiters(1)
+    target = scene.setup.open_slot()
+    scene.free()
     crowd.expect("held", call)
     began = call.times["held"]
-    target = scene.setup.open_slot()
-    eventually("the commit is refused, or came too early", lambda: scene.errors("TRYAGAIN") or count(scene) == 42)
+    eventually("the commit is refused", lambda: scene.calls("commit") > 1 and scene.errors("TRYAGAIN"))
+    assert count(scene) == 41
     scene.setup.migrate(target, scene.server.call("KEYS", "*"))
     scene.setup.close_slot(target)
     crowd.finish()
@@ -211,7 +225,7 @@ def test_update_waits_through_a_reshard(scene: Scene) -> None:
 
 @pytest.mark.setups("sentinel")
 def test_update_goes_on_after_a_failover(scene: Scene) -> None:
-    """The master dies while the function runs. A commit that it may have got is unconfirmed."""
+    """The master dies while the function runs. A package may notice that only when it has sent the commit."""
     assert isinstance(scene.setup, Sentinel)
     crowd = start(scene)
     call = crowd.call(crowd.workers[0], "k", 3000, ttl=LONG, update=COUNT)
@@ -220,12 +234,29 @@ def test_update_goes_on_after_a_failover(scene: Scene) -> None:
     scene.setup.fail_over()
     crowd.finish()
     assert call.times["held"] == began
-    if call.outcome == "ok":
-        assert count(scene) == 1
-    else:
-        assert count(scene) == 0 or call.outcome.startswith("unconfirmed")
+    assert (call.outcome, count(scene)) == ("ok", 1) or call.outcome.startswith("unconfirmed")
     scene.expect_free()
     assert run(crowd).outcome == "ok"
+
+
+@pytest.mark.setups("sentinel")
+def test_update_whose_master_dies_with_the_commit_is_unconfirmed(scene: Scene) -> None:
+    assert isinstance(scene.setup, Sentinel)
+    crowd = start(scene)
+    call = crowd.call(crowd.workers[0], "k", 1000, ttl=LONG, update=COUNT)
+    crowd.expect("held", call)
+    for replica in scene.setup.replicas:
+        replica.process.send_signal(signal.SIGSTOP)
+    eventually("the commit runs", lambda: count(scene) == 1)
+    scene.server.kill()
+    for replica in scene.setup.replicas:
+        replica.process.send_signal(signal.SIGCONT)
+    scene.setup.promote()
+    crowd.finish()
+    # On a busy machine, the replicas can have confirmed the commit before they were stopped.
+    assert call.outcome.startswith("unconfirmed") or (call.outcome, count(scene)) == ("ok", 1)
+    assert count(scene) <= 1
+    scene.expect_free()
 
 
 @pytest.mark.setups("single")
