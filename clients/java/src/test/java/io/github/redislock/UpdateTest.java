@@ -2,6 +2,7 @@ package io.github.redislock;
 
 import static io.github.redislock.Server.eventually;
 import static java.util.Arrays.asList;
+import static java.util.Collections.nCopies;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -234,6 +235,24 @@ class UpdateTest extends Scene {
         assertEquals("1", server.redis().get("n"));
         eventually("the request is cancelled", () -> server.calls("lock.release") == 1);
         assertNull(server.call("LOCK.ACQUIRE", "k", owner.get(), 600_000));
+    }
+
+    /** The reads make a backlog, so the second request is queued on a connection that opens. */
+    @Test
+    void theRefusedReadsOfAWaiterMakeRoomForOtherRequests() throws Exception {
+        Proxy proxy = closeLater(new Proxy(server.port));
+        Locks own = closeLater(Locks.connect(proxy.uri()));
+        take("k");
+        proxy.openingMs = 2 * Connection.MAX_SILENCE_MS;
+        List<List<Object>> reads = nCopies(Pool.BACKLOG_LENGTH, List.of("GET", "n"));
+        var second = new CompletableFuture<Waits.Pending>();
+        own.waits.router.loop.run(() -> {
+            own.waits.start(List.of("k"), LONG, null, reads);
+            second.complete(own.waits.start(List.of("free"), LONG, null));
+        });
+        Lease lease = second.get().get();
+        assertTrue(lease.request.master().acceptsConnections(), "the request has waited until the opening failed");
+        lease.end(0).get();
     }
 
     /** The request also finds no open connection at the second node. */
