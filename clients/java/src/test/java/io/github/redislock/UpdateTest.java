@@ -314,6 +314,18 @@ class UpdateTest extends Scene {
     }
 
     @Test
+    void aReaderNestsInADowngradedLock() throws Exception {
+        FencedReadWriteLock lock = locks.readWriteLock("k");
+        LockOptions shared = DEFAULTS.withShared();
+        lock.writeLock().lock();
+        lock.readLock().lock();
+        assertThrows(NestedLockException.class, () -> locks.update("k", READ, shared, NEVER));
+        lock.writeLock().unlock();
+        assertEquals(List.of(1L), locks.update("k", READ, shared, _ -> INCREMENT));
+        lock.readLock().unlock();
+    }
+
+    @Test
     void nestedLocksAndUpdatesShareAnOwner() throws Exception {
         FencedLock lock = locks.lock("lock");
         UpdateFunction<RuntimeException> comparing = _ -> {
