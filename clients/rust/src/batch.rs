@@ -24,11 +24,14 @@ impl<'a> Batch<'a> {
         Self { command, reads: &[], is_asking: false }
     }
 
+    pub fn is_one_command(self) -> bool {
+        self.reads.is_empty() && !self.is_asking
+    }
+
     /// Fails only if a reply is missing. An error of the server is still a value.
     pub async fn send_on(self, redis: &mut impl ConnectionLike) -> RedisResult<Replies> {
-        if self.reads.is_empty() && !self.is_asking {
-            let value = redis.req_packed_command(self.command).await?;
-            return Ok(Replies { value, reads: Vec::new() });
+        if self.is_one_command() {
+            return redis.req_packed_command(self.command).await.map(Replies::of);
         }
         let mut pipeline = redis::pipe();
         if self.is_asking {
@@ -47,6 +50,10 @@ impl<'a> Batch<'a> {
 }
 
 impl Replies {
+    pub fn of(value: Value) -> Self {
+        Self { value, reads: Vec::new() }
+    }
+
     /// Fails if the command has. The reads decide nothing, because those of a waiter get STALE.
     pub fn extract_error(self) -> RedisResult<Self> {
         Ok(Self { value: self.value.extract_error()?, reads: self.reads })

@@ -114,7 +114,12 @@ impl Connection {
 
     /// Sends the commands, and waits for the replies without a time limit.
     pub async fn send(&self, batch: Batch<'_>) -> Result<Replies, Error> {
-        let reply = batch.send_on(&mut self.redis.clone()).await;
+        let mut redis = self.redis.clone();
+        let reply = match batch.is_one_command() {
+            // `send_on` uses a trait, which puts each of its futures on the heap.
+            true => redis.send_packed_command(batch.command).await.map(Replies::of),
+            false => batch.send_on(&mut redis).await,
+        };
         match reply {
             Ok(_) => *lock(&self.last_reply) = BootTime::now(),
             Err(_) => self.retire(),
