@@ -4,7 +4,8 @@ use super::support::{Config, Group, Proxy, Server};
 use super::{KEY, SECOND, WAIT, calls_of, expect_waiters, kind_of, release, seat, until};
 use redis::{Cmd, Value};
 use redis_lock_client::{Client, Error, ErrorKind, Lock, MemoryLocks};
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::task::Poll;
 use std::time::Duration;
 
 type Writes = Result<Vec<Cmd>, Error>;
@@ -112,6 +113,43 @@ async fn an_update_without_a_commit_ends_with_a_release() {
     let _next = lock.acquire().await.expect("a free lock");
     assert_eq!(calls_of(&mut client, "lock.release"), 4);
     assert_eq!(calls_of(&mut client, "lock.commit"), 0);
+}
+
+#[tokio::test]
+async fn an_update_that_is_dropped_at_any_await_frees_its_lock() -> Result<(), Error> {
+    let server = Server::start();
+    let mut client = server.client();
+    // The lease outlasts the wait, so only a release lets the next caller in.
+    let lock = seat(server.port());
+    for polls in 1..100 {
+        let mut has_returned = false;
+        let function = async |(_,): (Value,)| {
+            tokio::task::yield_now().await;
+            has_returned = true;
+            Writes::Ok(vec![Cmd::set("count", polls)])
+        };
+        let mut update = Box::pin(lock.update(&[Cmd::get("count")], None, function));
+        let mut left = polls;
+        let result = poll_fn(|context| {
+            left -= 1;
+            match update.as_mut().poll(context) {
+                Poll::Pending if left > 0 => Poll::Pending,
+                result => Poll::Ready(result),
+            }
+        })
+        .await;
+        drop(update);
+        let next = lock.acquire().await?;
+        let has_written = next.guard::<Option<i64>>(&Cmd::get("count")).await? == Some(polls);
+        assert!(has_returned || !has_written);
+        release(next).await;
+        assert!(!client.exists(KEY));
+        if let Poll::Ready(result) = result {
+            assert!(result? == [Value::Okay] && has_written);
+            return Ok(());
+        }
+    }
+    panic!("the update never ends");
 }
 
 #[tokio::test]
