@@ -1,10 +1,12 @@
 //! Tests what `update` adds in Rust. `clients/conformance` has the round trips and the outages.
 
-use super::support::{Config, Group, Proxy, Server};
+use super::support::proxy::Direction;
+use super::support::{self, Proxy, Server};
 use super::{KEY, SECOND, WAIT, calls_of, expect_waiters, kind_of, release, seat, until};
 use redis::{Cmd, Value};
 use redis_lock_client::{Client, Error, ErrorKind, Lock, MemoryLocks};
 use std::future::{pending, poll_fn};
+use std::sync::Mutex;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -218,20 +220,22 @@ async fn at_least_outlasts_the_commit() -> Result<(), Error> {
     Ok(())
 }
 
+/// The delay stands for a wait for replicas. A master waits too briefly for a stopped one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_that_waits_for_a_replica_outlasts_the_end_of_its_hold() -> Result<(), Error> {
-    let group = Group::start(&Config::for_tests(), 2);
-    let mut master = group.client(0);
-    let lock = seat(group.port(0)).ttl(SECOND * 20);
-    count(&lock).await?;
-    group.servers[1].signal("STOP");
-    let update = tokio::spawn(count(&lock));
-    until("an extension finds no hold", || calls_of(&mut master, "lock.extend") > 0);
-    // Any other commit is given up a second after the loss.
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!update.is_finished() && !master.exists(KEY));
-    group.servers[1].signal("CONT");
-    assert_eq!(update.await.expect("no panic")?, [Value::Okay]);
+async fn a_commit_with_a_late_reply_outlasts_the_end_of_its_hold() -> Result<(), Error> {
+    let server = Server::start();
+    let watcher = Mutex::new(Some(server.client()));
+    let proxy = Proxy::with_delay(move |_, direction| {
+        let has_run = |client: &mut support::Client| {
+            direction == Direction::ToCaller && client.exists("count")
+        };
+        if watcher.lock().expect("no panic").take_if(has_run).is_some() {
+            // An extension gets 0 within 1.5 s. Any other commit is given up a second later.
+            std::thread::sleep(SECOND * 4);
+        }
+    });
+    proxy.lead_to(server.port());
+    assert_eq!(count(&seat(proxy.port())).await?, [Value::Okay]);
     Ok(())
 }
 
