@@ -7,13 +7,14 @@ import { setTimeout } from 'node:timers/promises';
  * @returns {(seconds: number) => Promise<number>} a function that runs one round, and counts its locks
  */
 export function crowd({ locks, key, ttlMs, callers, work }) {
+  const hold = work > 0 ? () => setTimeout(work * 1000) : () => Promise.resolve();
   let usedKeys = 0;
 
   /** @param {number} endMs */
   async function takeLocks(endMs) {
     while (performance.now() < endMs) {
       usedKeys += 1;
-      await locks.using([`${key}:${usedKeys}`], ttlMs, () => setTimeout(work * 1000));
+      await locks.using([`${key}:${usedKeys}`], ttlMs, hold);
     }
   }
 

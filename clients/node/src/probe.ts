@@ -50,7 +50,7 @@ export class Probe {
     if (!this.client) return lease;
     const { alarm, firstLease } = lease.request;
     this.verdict ??= this.run(this.client, lease);
-    const isMissed = await within(firstLease * PART_OF_LEASE, this.verdict, alarm.watch).catch(ignore);
+    const isMissed = await within(firstLease * PART_OF_LEASE, this.verdict, alarm).catch(ignore);
     // A loss reaches the caller through the hold, as it does without a probe.
     const isCancelled = alarm.aborted && !lease.currentLoss();
     if (!isMissed && !isCancelled) return lease;
