@@ -10,15 +10,15 @@ import { LockError, type Locks, LostError, UnconfirmedError } from 'redis-lock-c
  * and settles it. Only after a HaltedError, repair the data first.
  */
 export async function claim(locks: Locks, user: string): Promise<boolean> {
-  const key = '{sale}:lock';
+  const hasWon = ['SISMEMBER', '{sale}:winners', user];
   for (let tries = 0; tries < 20; tries++) {
     try {
-      return await locks.using(key, { wait: 60_000 }, async (_signal, token) => {
-        if (await locks.guard(key, token, 'SISMEMBER', '{sale}:winners', user)) return true; // An earlier try may have run.
-        if (Number(await locks.guard(key, token, 'GET', '{sale}:stock')) <= 0) return false;
-        await locks.commit(key, token, [['DECR', '{sale}:stock'], ['SADD', '{sale}:winners', user]]);
-        return true;
-      });
+      const replies = await locks.update('{sale}:lock', [hasWon, ['GET', '{sale}:stock']], ([isWinner, stock]) => {
+        if (isWinner) return [hasWon]; // A commit of a read confirms what an earlier try wrote.
+        if (Number(stock) <= 0) return [];
+        return [['DECR', '{sale}:stock'], ['SADD', '{sale}:winners', user]];
+      }, { wait: 60_000 });
+      return replies.length > 0;
     } catch (error) {
       const isTemporary = error instanceof UnconfirmedError || error instanceof LostError || lacksReplica(error);
       if (!isTemporary) throw error;

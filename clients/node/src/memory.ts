@@ -55,8 +55,9 @@ class MemoryServer implements Driver {
     return Promise.resolve({ send, subscribe, open: () => Promise.resolve(), close: ignore });
   }
 
-  private holderOf(key: string, token: number): Entry | undefined {
-    return this.entries.find((entry) => entry.keys.includes(key) && entry.token === token);
+  private holdOf(key: string, tokenOrOwner: number | string): Entry | undefined {
+    const holds = this.entries.filter(({ keys, token }) => token && keys.includes(key));
+    return holds.find(({ token, owner }) => token === tokenOrOwner || owner === tokenOrOwner);
   }
 
   remove(entry: Entry): void {
@@ -104,8 +105,9 @@ class MemoryServer implements Driver {
     if (name === 'ping') return 'PONG';
     if (name === 'LOCK.GUARD' || name === 'LOCK.COMMIT') {
       const [key = '', token, ...words] = args;
-      if (!this.holderOf(key, Number(token))) throw new Error('STALE the token is not live');
-      return name === 'LOCK.GUARD' ? this.guard(words) : this.commit(words);
+      const hold = this.holdOf(key, token === 'OWNER' ? String(words.shift()) : Number(token));
+      if (!hold) throw new Error('STALE the token is not live');
+      return name === 'LOCK.GUARD' ? this.guard(words) : this.commit(hold, words);
     }
     // LOCK.MACQUIRE and its like begin with the number of keys.
     const keyCount = name.startsWith('LOCK.M') ? Number(args.shift()) : 1;
@@ -129,7 +131,9 @@ class MemoryServer implements Driver {
   }
 
   /** Treats the commands of a commit as guarded ones. */
-  private async commit(words: string[]): Promise<unknown[]> {
+  private async commit(hold: Entry, words: string[]): Promise<unknown[]> {
+    const releases = words[0] === 'RELEASE';
+    if (releases) words.shift();
     const replies: unknown[] = [];
     let start = words[0] === 'REPLICAS' ? 2 : 0;
     while (start < words.length) {
@@ -138,11 +142,13 @@ class MemoryServer implements Driver {
         replies.push(await this.guard(words.slice(start + 1, end)));
       } catch (cause) {
         if (!isRefusal(cause)) throw cause;
+        if (releases) this.remove(hold);
         const text = `HALTED at command ${replies.length + 1}, so only the commands before it have run: ${textOf(cause)}`;
         throw new Error(text, { cause });
       }
       start = end;
     }
+    if (releases) this.remove(hold);
     return replies;
   }
 

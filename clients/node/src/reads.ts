@@ -9,8 +9,9 @@ const READS = `
   xinfo xlen xpending xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange
   zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion
 `.trim().split(/\s+/);
+const NAMES = new Set(READS);
 
 /** An unknown command counts as a write. */
 export function isRead(name: string): boolean {
-  return READS.includes(name.toLowerCase());
+  return NAMES.has(name.toLowerCase());
 }

@@ -1,7 +1,7 @@
 // Runs examples/coupon.ts.
 
 import assert from 'node:assert/strict';
-import { HaltedError, type Locks, type Options, type Work } from 'redis-lock-client';
+import { HaltedError, type Locks } from 'redis-lock-client';
 import { eventually, type Server, suite } from './scene';
 import { Trap } from './trap';
 
@@ -26,7 +26,7 @@ suite('the coupon example', {
     const lostReply = trap.catch('reply').then((breakConnection) => breakConnection());
     assert.equal(await claim(locks, 'alice'), true);
     await lostReply;
-    assert.match(await server.redis.info('commandstats'), /cmdstat_sismember:calls=2,/, 'a second try has found the winner');
+    assert.match(await server.redis.info('commandstats'), /cmdstat_sismember:calls=3,/, 'a second try has found the winner, and confirmed that');
     const results = await Promise.all(['alice', 'bob', 'carol', 'dave', 'erin'].map((user) => claim(locks, user)));
     assert.equal(results.filter(Boolean).length, 3);
     assert.deepEqual([await server.redis.get('{sale}:stock'), await server.redis.scard('{sale}:winners')], ['0', 3]);
@@ -35,11 +35,11 @@ suite('the coupon example', {
   async 'a commit that lacks a replica is tried again under a new lock'(scene) {
     const { server, redis, locks } = await scene.simple();
     await redis.set('{sale}:stock', 3);
-    const commit = locks.commit.bind(locks);
-    locks.commit = async (key, token, commands) => {
-      locks.commit = commit;
-      await demandReplicas(server, 1);
-      return commit(key, token, commands).finally(() => demandReplicas(server, 0));
+    const update = locks.update.bind(locks);
+    locks.update = (key, reads, change, options) => {
+      locks.update = update;
+      const result = update(key, reads, (...args) => demandReplicas(server, 1).then(() => change(...args)), options);
+      return result.finally(() => demandReplicas(server, 0));
     };
     assert.equal(await claim(locks, 'alice'), true);
     assert.match(await redis.info('errorstats'), /errorstat_NOREPLICAS/);
@@ -51,11 +51,11 @@ suite('the coupon example', {
     await redis.set('{sale}:stock', 3);
     await demandReplicas(server, 1);
     let tries = 0;
-    const using = (key: string, _options: Options, work: Work<boolean>) => {
+    const update: Locks['update'] = (key, reads, change) => {
       tries++;
-      return locks.using(key, { wait: tries === 1 ? 100 : 60_000 }, work);
+      return locks.update(key, reads, change, { wait: tries === 1 ? 100 : 60_000 });
     };
-    const impatient = Object.create(locks, { using: { value: using } }) as Locks;
+    const impatient = Object.create(locks, { update: { value: update } }) as Locks;
     const secondTry = eventually('it tries again', () => tries > 1).then(() => demandReplicas(server, 0));
     const [hasWon] = await Promise.all([claim(impatient, 'alice'), secondTry]);
     assert.equal(hasWon, true);

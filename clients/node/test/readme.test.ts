@@ -37,6 +37,13 @@ async function expectGuardedWrite(scene: Scene, code: string, port: number, mast
 }
 
 suite('the README with each client', {
+  async update(scene) {
+    const { port, redis } = await scene.server();
+    await redis.set('stock', 1);
+    await expectSuccess(scene.withLocks({ port }, `${example('Update').repeat(2)} close();`));
+    assert.equal(await redis.get('stock'), '0');
+  },
+
   async options(scene) {
     const { port, redis } = await scene.server();
     await redis.set('prices:tea', 3);

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HaltedError, type Hold, Locks, type Options, type Write } from 'redis-lock-client';
+import { type Commands, HaltedError, type Hold, Locks, type Options, type Write } from 'redis-lock-client';
 import { connect, ignore, type Library, type Target } from './clients';
 
 type Fields = Partial<Record<string, string>>;
@@ -83,12 +83,29 @@ async function runJob(locks: Locks, token: number, fields: Fields, say: (text: s
   say('won');
 }
 
-async function call(locks: Locks, fields: Fields): Promise<void> {
-  const say = (text: string) => console.log(`call ${fields.id} ${Date.now()} ${text}`);
-  blockLoop(fields.busy_before);
-  const signal = fields.cancel ? AbortSignal.timeout(Number(fields.cancel)) : undefined;
-  say('asks');
-  const result = locks.using(keysOf(fields), { ...optionsOf(fields), signal }, async (signal, token) => {
+function writesOf({ update: key = '', writes, claim_in_update: user }: Fields, [first, stock]: unknown[]): Commands {
+  if (user && first) return [['HEXISTS', '{k}winners', user]];
+  if (user) return Number(stock) > 0 ? [['DECR', '{k}stock'], ['HINCRBY', '{k}winners', user, 1]] : [];
+  if (writes === 'none') return [];
+  if (writes === 'raise') throw new Error('the function has failed');
+  const set = ['SET', key, Number(first) + 1];
+  return writes === 'halt' ? [set, ['HINCRBY', key, 'f', 1], ['DEL', key]] : [set];
+}
+
+async function update(locks: Locks, fields: Fields, options: Options, say: (text: string) => void): Promise<void> {
+  const { key = '', update: data = '', claim_in_update: user } = fields;
+  const reads = user ? [['HEXISTS', '{k}winners', user], ['GET', '{k}stock']] : [['GET', data]];
+  const replies = await locks.update(key, reads, async (read, signal) => {
+    say('held 0');
+    if (fields.work) await sleep(Number(fields.work), undefined, { signal }).catch(ignore);
+    say('done');
+    return writesOf(fields, read);
+  }, options);
+  if (replies.length > 0) say(user ? 'won' : 'ran');
+}
+
+function use(locks: Locks, fields: Fields, options: Options, say: (text: string) => void): Promise<void> {
+  return locks.using(keysOf(fields), options, async (signal, token) => {
     say(`held ${token}`);
     blockLoop(fields.busy);
     try {
@@ -98,6 +115,15 @@ async function call(locks: Locks, fields: Fields): Promise<void> {
       say('done');
     }
   });
+}
+
+async function call(locks: Locks, fields: Fields): Promise<void> {
+  const say = (text: string) => console.log(`call ${fields.id} ${Date.now()} ${text}`);
+  blockLoop(fields.busy_before);
+  const signal = fields.cancel ? AbortSignal.timeout(Number(fields.cancel)) : undefined;
+  say('asks');
+  const run = (fields.update ?? fields.claim_in_update) ? update : use;
+  const result = run(locks, fields, { ...optionsOf(fields), signal }, say);
   const isCancelled = await result.then(() => false, (error) => error === signal?.reason);
   say(`result ${isCancelled ? 'cancelled' : await outcome(result)}`);
 }
