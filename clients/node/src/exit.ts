@@ -8,6 +8,7 @@
 
 import { constants } from 'node:os';
 import { endInThread, type ExitRequest } from './exit-thread';
+import { type Place, Roster } from './roster';
 import { afterReading, now } from './time';
 
 const nextTick = process.nextTick.bind(process); // Test frameworks replace it later.
@@ -29,33 +30,37 @@ type Listening = 'nothing' | 'exit' | 'exitAndSignals';
 let listening: Listening = 'nothing';
 /** Whether a step of `beginRemoval` is scheduled. There is at most one. */
 let isRemovalScheduled = false;
-const requests = new Set<ExitRequest>();
-/** Those of `requests` that have `handleSignals: false`. */
-const requestsWithoutSignals = new Set<ExitRequest>();
+const requests = new Roster<ExitRequest>();
+/** How many of `requests` have `handleSignals: false`. */
+let requestsWithoutSignals = 0;
 
 /** Ends the request at the end of the process, unless `forgetAtExit` is called first. */
-export function endAtExit(request: ExitRequest): void {
-  requests.add(request);
-  if (request.settings.handleSignals !== false) return listenFor('exitAndSignals');
-  requestsWithoutSignals.add(request);
-  if (listening === 'nothing') listenFor('exit');
+export function endAtExit(request: ExitRequest): Place<ExitRequest> {
+  const place = requests.add(request);
+  if (request.settings.handleSignals !== false) {
+    listenFor('exitAndSignals');
+  } else {
+    requestsWithoutSignals++;
+    if (listening === 'nothing') listenFor('exit');
+  }
+  return place;
 }
 
-export function forgetAtExit(request: ExitRequest): void {
-  requestsWithoutSignals.delete(request);
-  const wasKnown = requests.delete(request);
+export function forgetAtExit(place: Place<ExitRequest>): void {
+  if (place.value?.settings.handleSignals === false) requestsWithoutSignals--;
+  const wasKnown = requests.delete(place);
   if (wasKnown && !isRemovalScheduled && hasSpareListeners()) beginRemoval();
 }
 
 function endAll(): void {
-  endInThread([...requests]);
+  endInThread(requests.values());
   requests.clear();
-  requestsWithoutSignals.clear();
+  requestsWithoutSignals = 0;
 }
 
 function hasSpareListeners(): boolean {
   if (requests.size === 0) return true;
-  return listening === 'exitAndSignals' && requestsWithoutSignals.size === requests.size;
+  return listening === 'exitAndSignals' && requestsWithoutSignals === requests.size;
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { LostError } from './errors';
 import type { Line } from './line';
 import type { Owner } from './owner';
+import { IndexedRoster, type Place } from './roster';
 
 /** The package remembers this many holds after their end. In an outage, a guard for one of them fails at once. */
 const MAX_ENDED_HOLDS = 1024;
@@ -26,27 +27,24 @@ export interface Holder {
 
 /** Finds the hold that a caller names by a key and a token. Two keys can have the same token. */
 export class Holders {
-  private readonly byToken = new Map<number, readonly Holder[]>();
+  private readonly byToken = new IndexedRoster<number, Holder>(({ token }) => token);
   /** A ring. */
   private readonly ended: Pick<Holder, 'token' | 'keys'>[] = [];
   private endedCount = 0;
   /** The lines of the tokens that no holder has, while they are not empty. */
   readonly otherLines = new Map<string, Line>();
 
-  add(holder: Holder): void {
-    this.byToken.set(holder.token, [...(this.byToken.get(holder.token) ?? []), holder]);
+  add(holder: Holder): Place<Holder> {
+    return this.byToken.add(holder);
   }
 
-  delete(holder: Holder): void {
-    const { token, keys } = holder;
-    const others = this.byToken.get(token)?.filter((other) => other !== holder) ?? [];
-    if (others.length > 0) this.byToken.set(token, others);
-    else this.byToken.delete(token);
+  delete({ token, keys }: Holder, place: Place<Holder>): void {
+    this.byToken.delete(place);
     this.ended[this.endedCount++ % MAX_ENDED_HOLDS] = { token, keys };
   }
 
   find(key: string, token: number): Holder | undefined {
-    return this.byToken.get(token)?.find(({ keys }) => keys.includes(key));
+    return this.byToken.find(token).find(({ keys }) => keys.includes(key));
   }
 
   /** Tells a recent hold of this `Locks` from a hold of another process. */

@@ -1,3 +1,5 @@
+import type { KeyList } from './options';
+
 /** Each waiter on the server repeats its request, so a longer queue there would slow the lock down. */
 const MAX_POSITIONS = 64;
 
@@ -15,15 +17,21 @@ class Crowd {
   hasGivenUp = false;
 }
 
+/** Most crowds are named by their key, which is cheap. Only the other names begin with a bracket. */
+function nameOf(keys: KeyList, width: number): string {
+  const isPlain = keys.length === 1 && width === MAX_POSITIONS && !keys[0].startsWith('[');
+  return isPlain ? keys[0] : JSON.stringify([width, ...keys]);
+}
+
 /** Lets only the first callers of each lock ask the server. The others wait here, in order. */
 export class LocalQueue {
   private readonly crowds = new Map<string, Crowd>();
 
   /** Calls `admit` when the caller may ask, perhaps at once. Returns the function with which the caller leaves, once. */
-  join(keys: readonly string[], limit: number, admit: Caller): (isGranted: boolean) => void {
+  join(keys: KeyList, limit: number, admit: Caller): (isGranted: boolean) => void {
     // One round trip must be able to fill a large limit.
     const width = Math.max(MAX_POSITIONS, limit);
-    const name = `${width} ${JSON.stringify(keys)}`;
+    const name = nameOf(keys, width);
     const crowd = this.crowds.get(name) ?? new Crowd();
     if (crowd.asking < width) {
       this.crowds.set(name, crowd);

@@ -188,7 +188,7 @@ export class MemoryLocks extends DriverLocks {
   lose(key: string): boolean {
     this.server.expire();
     const holds = this.server.entries.filter(({ keys, token }) => token && keys.includes(key));
-    for (const listener of [...this.router.listeners.all]) {
+    for (const listener of this.router.listeners.values()) {
       const isHolder = listener.keys.includes(key) && holds.some(({ owner }) => owner === listener.owner.name);
       if (isHolder) listener.interrupt('lose() was called');
     }

@@ -97,7 +97,8 @@ const RULES: Record<keyof Options, Rule> = {
 export function settingsOf(options: Options, defaults: Settings): Settings {
   if (typeof options !== 'object' || options === null) throw new TypeError('the options must be an object');
   const settings = { ...defaults };
-  for (const [name, value] of Object.entries(options) as [string, unknown][]) {
+  for (const name of Object.keys(options)) {
+    const value: unknown = options[name as keyof Options];
     if (value === undefined) continue;
     if (!Object.hasOwn(RULES, name)) {
       throw new TypeError(`unknown option ${name}: the options are ${Object.keys(RULES).join(', ')}`);

@@ -1,34 +1,46 @@
 // The names under which the server knows requests.
 
-import { randomUUID } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 
+const RANDOM_DIGITS = 16;
+/** Random digits are cheap only in batches. */
+const BATCH_BYTES = 1024;
+
+let digits = '';
 let host: string | undefined;
 
 /** The host, the process and `name` are for people who read LOCK.INFO. The random part makes the result unique. */
 export function uniqueName(name: string): string {
-  host ??= hostname().slice(0, 100);
-  // A UUID is cheap, because Node makes them in batches. Its middle has fixed digits, but both ends are random.
-  const uuid = randomUUID();
-  const random = uuid.slice(0, 8) + uuid.slice(-8);
-  return `${host}:${process.pid}:${name.slice(0, 100)}:${random}`;
+  host ??= `${hostname().slice(0, 100)}:${process.pid}:`;
+  digits ||= randomBytes(BATCH_BYTES).toString('hex');
+  const random = digits.slice(0, RANDOM_DIGITS);
+  digits = digits.slice(RANDOM_DIGITS);
+  return `${host}${name.slice(0, 100)}:${random}`;
 }
 
 /** The name that a lock and its nested locks share. */
 export interface Owner {
   readonly name: string;
-  /** The keys for which the server may still know this owner. A second request would share or inherit that state. */
-  readonly keys: Set<string>;
+  /**
+   * The keys for which the server may still know this owner. A second request would share or inherit that state. The
+   * first nested request makes the set.
+   */
+  keys: Set<string> | undefined;
   /** Whether a write is unconfirmed or halted, and no guard or commit has worked since. */
   isUnsettled: boolean;
   /** The writes that were sent, and have no outcome yet. */
   writes: number;
 }
 
-/** Reserves the keys with the enclosing owner if possible, and otherwise with a new one. */
-export function ownerFor(keys: readonly string[], name: string, enclosing: Owner | undefined): Owner {
-  const canShare = enclosing && !keys.some((key) => enclosing.keys.has(key));
-  const owner = canShare ? enclosing : { name: uniqueName(name), keys: new Set<string>(), isUnsettled: false, writes: 0 };
-  for (const key of keys) owner.keys.add(key);
-  return owner;
+/** Reserves the keys with the owner of the enclosing lock if possible, and otherwise returns a new owner. */
+export function ownerFor(keys: readonly string[], name: string, enclosing?: { owner: Owner; keys: readonly string[] }): Owner {
+  if (enclosing) {
+    const reserved = (enclosing.owner.keys ??= new Set(enclosing.keys));
+    if (!keys.some((key) => reserved.has(key))) {
+      for (const key of keys) reserved.add(key);
+      return enclosing.owner;
+    }
+  }
+  return { name: uniqueName(name), keys: undefined, isUnsettled: false, writes: 0 };
 }

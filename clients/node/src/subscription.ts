@@ -74,7 +74,7 @@ export class Subscription {
 
   private subscribe(connection: Connection, slot: number | undefined): void {
     const { listeners } = this;
-    const hasTooManyChannels = this.channels.size > SPARE_CHANNELS + 2 * listeners.all.size;
+    const hasTooManyChannels = this.channels.size > SPARE_CHANNELS + 2 * listeners.size;
     if (hasTooManyChannels) return connection.close();
     this.channels.set(slot, 'requested');
     const isShard = slot !== PLAIN;
