@@ -11,11 +11,12 @@ const STOP_MS = 700;
 /** The code that runs while the lock is held. It must stop when the signal aborts. */
 export type Work<T> = (signal: LockSignal, token: number) => T | PromiseLike<T>;
 
-/** Runs the work when the lock is granted, and then releases the lock. */
-export function runAndRelease<T>(granted: Promise<Lease>, work: (lease: Lease) => T | PromiseLike<T>): Promise<T> {
+/** Requests the lock, runs the work, and releases the lock. */
+export function runAndRelease<T>(request: () => Promise<Lease>, work: (lease: Lease) => T | PromiseLike<T>): Promise<T> {
   const { promise, resolve, reject } = Promise.withResolvers<T>();
   let timer: Timer | undefined;
-  const run = async (lease: Lease) => {
+  const run = async () => {
+    const lease = await request();
     // The work may hang on the same frozen server. But an enclosing lock must not be released while the work runs.
     if (enclosingLeases().length === 0) {
       lease.onLoss = (loss) => {
@@ -33,7 +34,7 @@ export function runAndRelease<T>(granted: Promise<Lease>, work: (lease: Lease) =
     }
     timer?.stop();
   };
-  granted.then(run, reject);
+  run().catch(reject);
   return promise;
 }
 
