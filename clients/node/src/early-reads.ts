@@ -8,12 +8,12 @@ import type { Followers } from './master';
 import { isRead } from './reads';
 import type { Request } from './request';
 import type { Router } from './router';
-import { ignore, within } from './time';
+import { within } from './time';
 
 /** The reads behind one request. They count only together with the token of that request. */
 class Try implements Followers {
   /** Has no result if a read has failed. That says nothing about the lock, because a waiter gets STALE. */
-  replies?: Promise<unknown[] | void>;
+  replies?: Promise<unknown[] | undefined>;
 
   constructor(private readonly request: Request, private readonly reads: Prepared[]) {}
 
@@ -23,7 +23,7 @@ class Try implements Followers {
       const command: Command = ['LOCK.GUARD', keys[0], 'OWNER', owner.name, ...words];
       return connection.use((transport) => transport.send(command, true, wantsBuffers));
     });
-    this.replies = Promise.all(replies).catch(ignore);
+    this.replies = Promise.all(replies).catch(() => undefined);
   }
 }
 
