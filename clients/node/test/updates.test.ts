@@ -120,7 +120,7 @@ async function commandsAfter(firstReply: () => Promise<number>): Promise<string>
   const sent: string[] = [];
   const send = async ([name, , ...words]: Command) => {
     if (!name.startsWith('LOCK.') || name === 'LOCK.EXTEND') return 1;
-    sent.push([name.slice('LOCK.'.length), ...words.filter((word) => word === 'OWNER' || word === 'CANCEL')].join(' '));
+    sent.push([name.slice('LOCK.'.length), ...words.filter((word) => /^(OWNER|RELEASE|CANCEL)$/.test(String(word)))].join(' '));
     if (sent.length === 1) return firstReply();
     return name === 'LOCK.COMMIT' ? ['OK'] : 7;
   };
@@ -132,10 +132,10 @@ async function commandsAfter(firstReply: () => Promise<number>): Promise<string>
 }
 
 void test('no reads follow a late grant', async () => {
-  assert.equal(await commandsAfter(() => sleep(500, 7)), 'ACQUIRE, GUARD OWNER, ACQUIRE, GUARD, COMMIT');
+  assert.equal(await commandsAfter(() => sleep(500, 7)), 'ACQUIRE, GUARD OWNER, ACQUIRE, GUARD, COMMIT RELEASE');
 });
 
-void test('no reads follow a request without a reply, and CANCEL follows the commit', async () => {
+void test('no reads follow a request without a reply, and the release has CANCEL', async () => {
   const commands = await commandsAfter(() => Promise.reject(new Error('read ETIMEDOUT')));
   assert.equal(commands, 'ACQUIRE, GUARD OWNER, ACQUIRE, GUARD, COMMIT, RELEASE CANCEL');
 });
