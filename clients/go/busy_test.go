@@ -35,15 +35,15 @@ func startSentinel(t *testing.T, master *server, settings ...string) *server {
 	return startProcess(t, file, "--sentinel")
 }
 
-func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
+func TestABurstOfTriesGetsPastForgottenConnections(t *testing.T) {
 	t.Parallel()
-	const poolSize = 10
-	for _, setup := range []string{"single", "sentinel", "cluster", "first lock", "one connection works", "short waits"} {
+	const lanes = 8
+	for _, setup := range []string{"single", "sentinel", "cluster", "one connection works", "short waits"} {
 		t.Run(setup, func(t *testing.T) {
 			t.Parallel()
 			var s *server
 			var count, upTo atomic.Int64
-			options := &redis.UniversalOptions{PoolSize: poolSize, ReadTimeout: time.Hour}
+			options := &redis.UniversalOptions{ReadTimeout: time.Hour}
 			options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
 				conn, err := net.Dial(network, address)
 				if err != nil || address != s.address {
@@ -71,100 +71,52 @@ func TestABurstOfTriesGetsPastAForgottenPool(t *testing.T) {
 				wait = time.Millisecond
 			}
 			locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(wait)))
-			if setup != "first lock" {
-				check(t, locks.Do(t.Context(), "key", nothing))
-			}
-			together(t, poolSize, func(int) error { // This fills the pool.
-				client.BLPop(t.Context(), 2*time.Second, "nothing")
-				return nil
-			})
+			check(t, locks.Do(t.Context(), "key", nothing))
+			openLanes(t, s, locks, lanes)
 			if setup == "one connection works" {
 				check(t, locks.Do(t.Context(), "key", nothing))
 				upTo.Store(count.Load() - 1)
 			} else {
-				time.Sleep(1500 * time.Millisecond) // The package has now been idle for over 3 s.
+				time.Sleep(3100 * time.Millisecond) // The package has now been idle for over 3 s.
 				upTo.Store(count.Load())
 			}
-			together(t, 3*poolSize, func(number int) error { return locks.Do(t.Context(), fmt.Sprint(number), nothing) })
+			together(t, 4*lanes, func(number int) error { return locks.Do(t.Context(), fmt.Sprint(number), nothing) })
 		})
 	}
 }
 
-// Only deadlines can free the connections of this client. Each lock takes another one that is silent.
-func TestAForgottenPoolRecoversWithOnlyTheTimeoutsOfContexts(t *testing.T) {
+func TestAClientWithoutAReadTimeoutRecoversFromForgottenConnections(t *testing.T) {
 	t.Parallel()
-	for _, idle := range []int{0, 1, 4} {
-		t.Run(fmt.Sprint("MinIdleConns ", idle), func(t *testing.T) {
-			t.Parallel()
-			recoverForgottenPool(t, idle)
-		})
-	}
-}
-
-func recoverForgottenPool(t *testing.T, idle int) {
-	const poolSize = 4
+	const lanes = 4
 	s := startServer(t)
 	var count, upTo atomic.Int64
-	options := &redis.Options{
-		Addr: s.address, PoolSize: poolSize, MinIdleConns: idle, ContextTimeoutEnabled: true, ReadTimeout: -1,
-	}
+	options := &redis.Options{Addr: s.address, ReadTimeout: -1}
 	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return muted{conn, count.Add(1), &upTo}, err
 	}
-	client := closing(t, redis.NewClient(options))
 	logger, _ := logFile(t)
-	locks := closing(t, redislock.New(client, longLease, logger, redislock.WithWait(time.Second)))
-	together(t, poolSize, func(int) error { return client.Do(t.Context(), "WAIT", 1, 500).Err() })
+	locks := closing(t, redislock.New(closing(t, redis.NewClient(options)), longLease, logger, redislock.WithWait(time.Second)))
 	check(t, locks.Do(t.Context(), "key", nothing))
+	openLanes(t, s, locks, lanes)
 	upTo.Store(count.Load())
-	together(t, poolSize, func(number int) error {
+	together(t, lanes, func(number int) error {
 		_ = locks.Do(t.Context(), fmt.Sprint(number), nothing)
 		return nil
 	})
 	eventually(t, "a free lock is granted", func() bool { return locks.Do(t.Context(), "free", nothing) == nil })
+	eventually(t, "the silent connections close", func() bool {
+		return !strings.Contains(s.ClientList(t.Context()).Val(), "cmd=lock.commit")
+	})
 }
 
-func TestTheLimitForASilentConnectionLeavesOutTheWaitForThePool(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{
-		Addr: s.address, PoolSize: 1, ContextTimeoutEnabled: true, ReadTimeout: -1,
-	}))
-	logger, _ := logFile(t)
-	mutex := closing(t, redislock.New(client, longLease, logger)).Mutex("key")
-	go client.Do(t.Context(), "BLPOP", "nothing", 7)
-	eventually(t, "the pool is busy", func() bool { return s.calls(t, "blpop") > 0 })
-	lock(t, t.Context(), mutex)
-	if misses := client.PoolStats().Misses; misses != 1 {
-		t.Error("the pool has opened ", misses, " connections")
-	}
-}
-
-func TestTheLimitForASilentConnectionLeavesANewOneMoreTime(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	for _, idle := range []int{0, 2} {
-		t.Run(fmt.Sprint("MinIdleConns ", idle), func(t *testing.T) {
-			t.Parallel()
-			client := closing(t, redis.NewClient(&redis.Options{
-				Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, MinIdleConns: idle,
-				OnConnect: func(ctx context.Context, conn *redis.Conn) error { return conn.Do(ctx, "WAIT", 1, 6000).Err() },
-			}))
-			eventually(t, "the idle connections open", func() bool { return int(client.PoolStats().IdleConns) == idle })
-			logger, _ := logFile(t)
-			lock(t, t.Context(), closing(t, redislock.New(client, longLease, logger)).Mutex(t.Name()))
-		})
-	}
-}
-
-func TestASlowLoginWorksAfterTheFirstLockWithMinIdleConns(t *testing.T) {
+func TestALoginMayTakeLongerThanACommand(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	var loginMs atomic.Int64
 	loginMs.Store(1)
 	client := closing(t, redis.NewClient(&redis.Options{
-		Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, PoolSize: 2, MinIdleConns: 2,
+		Addr: s.address, ContextTimeoutEnabled: true, ReadTimeout: time.Minute,
 		OnConnect: func(ctx context.Context, conn *redis.Conn) error {
 			return conn.Do(ctx, "WAIT", 1, loginMs.Load()).Err()
 		},
@@ -197,15 +149,6 @@ func (s slowed) Write(data []byte) (int, error) {
 		time.Sleep(s.delay)
 	}
 	return s.Conn.Write(data)
-}
-
-func TestGuardedCommandsMayQueueForLongerThanPoolTimeout(t *testing.T) {
-	t.Parallel()
-	options := &redis.Options{Addr: startServer(t).address, PoolSize: 2, PoolTimeout: 2 * time.Second}
-	locks := closing(t, redislock.New(distant(t, options, "LOCK.GUARD", 50*time.Millisecond), longLease))
-	mutex := locks.Mutex("key")
-	work := lock(t, t.Context(), mutex)
-	together(t, 120, func(int) error { return locks.Guard(work, "key", mutex.Token(), "INCR", "count").Err() })
 }
 
 func TestSlowGrantsDoNotProlongADeadline(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -135,23 +137,6 @@ func TestHooksSeeEachCommandOnce(t *testing.T) {
 	}
 }
 
-func TestAClientThatConnectsThroughAHookOrIsWrapped(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: filepath.Join(t.TempDir(), "no-socket")}))
-	client.AddHook(hook{address: s.address})
-	outlast(t, client, func() {})
-	redirected := closing(t, redis.NewClient(&redis.Options{Addr: startServer(t).address}))
-	redirected.AddHook(hook{address: s.address})
-	locks := closing(t, redislock.New(redirected))
-	locks.SetSecondOpinionTimeout(ttl)
-	check(t, locks.Do(t.Context(), "other", func(context.Context, int64) error {
-		time.Sleep(ttl) // The second pool reports a loss, and the user's client refutes it.
-		return nil
-	}, redislock.WithTTL(ttl)))
-	outlast(t, struct{ *redis.Client }{s.Client}, func() {})
-}
-
 // muted is a connection whose packets a firewall drops from some time on.
 type muted struct {
 	net.Conn
@@ -164,28 +149,6 @@ func (m muted) Write(data []byte) (int, error) {
 		return len(data), nil
 	}
 	return m.Conn.Write(data)
-}
-
-func TestARequestGetsPastSeveralForgottenConnections(t *testing.T) {
-	t.Parallel()
-	s := startServer(t)
-	var count, upTo atomic.Int64
-	client := closing(t, redis.NewClient(&redis.Options{
-		ReadTimeout: time.Hour,
-		Dialer: func(context.Context, string, string) (net.Conn, error) {
-			conn, err := net.Dial("tcp", s.address)
-			return muted{conn, count.Add(1), &upTo}, err
-		},
-	}))
-	connections := []*redis.Conn{client.Conn(), client.Conn(), client.Conn()}
-	for _, connection := range connections {
-		check(t, connection.Ping(t.Context()).Err())
-	}
-	for _, connection := range connections {
-		check(t, connection.Close()) // returns it to the pool
-	}
-	upTo.Store(count.Load())
-	lock(t, t.Context(), redislock.New(client, longLease, redislock.WithWait(0)).Mutex("key"))
 }
 
 func TestClosingTheRedisClientEndsTheExtensions(t *testing.T) {
@@ -233,8 +196,8 @@ func (s stalled) Write(data []byte) (int, error) {
 	return s.Conn.Write(data)
 }
 
-// The server pauses, and accepts no connection afterwards. The user's pool is busy, so only one connection can extend.
-func TestTheSecondPoolOutlastsAPauseOfAFullServer(t *testing.T) {
+// The server pauses, and accepts no connection afterwards. So only its silent connection can extend.
+func TestASilentConnectionOutlastsAPauseOfAFullServer(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	var gate sync.RWMutex
@@ -246,14 +209,13 @@ func TestTheSecondPoolOutlastsAPauseOfAFullServer(t *testing.T) {
 		},
 	}))
 	work := lock(t, t.Context(), closing(t, redislock.New(client)).Mutex("key", redislock.WithTTL(15*time.Second)))
-	occupy(t, client)()
 	s.awaitExtension(t)
 	check(t, s.ConfigSet(t.Context(), "maxclients", "1").Err())
 	gate.Lock()
 	eventually(t, "the package tries another connection", func() bool {
 		return s.InfoMap(t.Context(), "stats").Item("Stats", "rejected_connections") != "0"
 	})
-	time.Sleep(4 * time.Second) // A pool that is dropped closes after 3 s.
+	time.Sleep(4 * time.Second) // The package must not close the connection meanwhile.
 	before := s.calls(t, "lock.extend")
 	gate.Unlock()
 	eventually(t, "the lease is extended twice", func() bool { return s.calls(t, "lock.extend") >= before+2 })
@@ -263,20 +225,50 @@ func TestTheSecondPoolOutlastsAPauseOfAFullServer(t *testing.T) {
 func TestIdleConnectionsOutlastAPause(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: s.address, ReadTimeout: time.Hour}))
-	first, second := client.Conn(), client.Conn()
-	ids := []int64{first.ClientID(t.Context()).Val(), second.ClientID(t.Context()).Val()}
-	check(t, errors.Join(first.Close(), second.Close())) // returns them to the pool
+	var dials atomic.Int64
+	client := closing(t, redis.NewClient(&redis.Options{
+		Dialer: func(context.Context, string, string) (net.Conn, error) {
+			dials.Add(1)
+			return net.Dial("tcp", s.address)
+		},
+	}))
+	locks := closing(t, redislock.New(client))
+	openLanes(t, s, locks, 3)
+	ids := regexp.MustCompile(`(?m)^id=(\d+).*cmd=lock.commit`).FindAllStringSubmatch(s.ClientList(t.Context()).Val(), -1)
+	before := dials.Load()
 	check(t, s.process.Process.Signal(syscall.SIGSTOP))
-	done := inBackground(t.Context(), closing(t, redislock.New(client)), "key", longLease)
-	eventually(t, "the request is repeated on a new connection", func() bool { return client.PoolStats().Misses > 2 })
+	done := inBackground(t.Context(), locks, "key", longLease)
+	eventually(t, "the package tries a new connection", func() bool { return dials.Load() > before })
 	check(t, s.process.Process.Signal(syscall.SIGCONT))
 	check(t, <-done)
 	for _, id := range ids {
-		if list, err := s.Do(t.Context(), "CLIENT", "LIST", "ID", id).Text(); list == "" {
+		if list, err := s.Do(t.Context(), "CLIENT", "LIST", "ID", id[1]).Text(); list == "" {
 			t.Error("a connection was closed ", err)
 		}
 	}
+}
+
+// openLanes lets a Client open connections, with commits that wait for the end of a pause. The server refuses them then.
+func openLanes(t *testing.T, s *server, locks *redislock.Client, count int) {
+	t.Helper()
+	fillLanes(t, s, count, func() error {
+		if _, err := locks.Commit(t.Context(), "{k}", 1, [][]any{{"DEL", "{k}a"}}); !errors.Is(err, redislock.ErrLost) {
+			return fmt.Errorf("a commit without a lock has ended with %v", err)
+		}
+		return nil
+	})
+}
+
+// fillLanes occupies connections with writes that wait for the end of a pause.
+func fillLanes(t *testing.T, s *server, count int, write func() error) {
+	t.Helper()
+	check(t, s.Do(t.Context(), "CLIENT", "PAUSE", 30000, "WRITE").Err())
+	await := startAll(t, count, write)
+	eventually(t, "each write has a connection", func() bool {
+		return strings.Count(s.ClientList(t.Context()).Val(), "flags=b") >= count
+	})
+	check(t, s.ClientUnpause(t.Context()).Err())
+	await()
 }
 
 func TestTheFirstRequestHasTimeToConnect(t *testing.T) {

@@ -105,80 +105,36 @@ func TestABlockedRequestPassesTheHooksAndNeedsNoFurtherPermission(t *testing.T) 
 	}
 }
 
-func TestABlockedRequestThatBypassesADialHookGetsNoGrant(t *testing.T) {
+// After a failover, the subscription and its blockers may still lead to the old master.
+func TestABlockedRequestOnAnotherServerGetsNoGrant(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	other := startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: other.address}))
-	client.AddHook(hook{address: s.address})
-	locks := closing(t, redislock.New(client))
+	s, other := startServer(t), startServer(t)
+	var dials atomic.Int64
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		if dials.Add(1) == 3 { // The lane and the subscription connect first.
+			return net.Dial("tcp", other.address)
+		}
+		return net.Dial("tcp", s.address)
+	}
+	locks := closing(t, redislock.New(closing(t, redis.NewClient(&redis.Options{Dialer: dial}))))
 	waitAsNext(t, locks, s, "{key}", func() bool { return other.calls(t, "lock.acquire") >= 2 })
 	if other.DBSize(t.Context()).Val() > 0 {
 		t.Error("the other server has a lock")
 	}
 }
 
-// renamingCluster returns a cluster with a hook. The function counts the requests that have passed the hook, and at
-// least those that have reached the node without it.
-func renamingCluster(t *testing.T, rename processHook) (*server, *redislock.Client, func() (passed, bypassed int)) {
-	node, cluster := startCluster(t)
-	var requests atomic.Int64
-	cluster.AddHook(processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-		if cmd.Name() == "lock.acquire" {
-			requests.Add(1)
-		}
-		return rename(ctx, cmd, next)
-	}))
-	return node, closing(t, redislock.New(cluster)), func() (passed, bypassed int) {
-		all := node.calls(t, "lock.acquire") - 1 // One is the holder's.
-		passed = int(requests.Load())
-		return passed, all - passed
-	}
-}
-
-func TestABlockedRequestThatBypassesAHookOfAClusterGetsNoGrant(t *testing.T) {
+func TestABlockedRequestPassesTheHooksOfACluster(t *testing.T) {
 	t.Parallel()
 	for name, rename := range map[string]processHook{
-		"restored": renameAndRestore, "copy": renameACopy, "wrapper": renameInAWrapper,
+		"in place": renameInPlace, "restored": renameAndRestore, "copy": renameACopy, "wrapper": renameInAWrapper,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node, locks, count := renamingCluster(t, rename)
-			waitAsNext(t, locks, node, "app:{key}", func() bool {
-				_, bypassed := count()
-				return bypassed >= 2
-			})
+			node, cluster := startCluster(t)
+			cluster.AddHook(rename)
+			waitAsNext(t, closing(t, redislock.New(cluster)), node, "app:{key}", func() bool { return node.isBlocking(t) })
 		})
 	}
-}
-
-// Without the hook, the nested key is the one that the owner holds, so a blocked request would get that grant again.
-func TestANestedWaiterInAClusterDoesNotBlock(t *testing.T) {
-	t.Parallel()
-	node, locks, count := renamingCluster(t, renameAndRestore)
-	locks.SetSecondOpinionTimeout(time.Minute)
-	check(t, node.Do(t.Context(), "LOCK.ACQUIRE", "app:app:{key}", "holder", time.Minute.Milliseconds()).Err())
-	done := inBackground(lock(t, t.Context(), locks.Mutex("{key}")), locks, "app:{key}")
-	eventually(t, "the waiter has had its chance to block", func() bool {
-		if len(done) > 0 {
-			t.Fatal("the wait has ended while the lock is held: ", <-done)
-		}
-		node.sayNext(t, "app:app:{key}")
-		passed, _ := count()
-		return passed >= 6
-	})
-}
-
-func TestAWaiterDoesNotBlockIfAHookOfAClusterVisiblyRenamesItsKey(t *testing.T) {
-	t.Parallel()
-	node, locks, count := renamingCluster(t, renameInPlace)
-	waitAsNext(t, locks, node, "app:{key}", func() bool {
-		passed, bypassed := count()
-		if bypassed > 0 {
-			t.Fatal("a request has bypassed the hook")
-		}
-		return passed >= 5
-	})
 }
 
 func TestAWaiterDoesNotBlockWithoutAChannel(t *testing.T) {
@@ -208,7 +164,7 @@ func (s *server) isBlocking(t *testing.T) bool {
 
 func TestARefusedBlockerIsNotOpenedAgainAtEachMessage(t *testing.T) {
 	t.Parallel()
-	const blocker = 3 // The pool and the subscription connect first.
+	const blocker = 3 // The lane and the subscription connect first.
 	s := startServer(t)
 	var dials, requests atomic.Int64
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -223,8 +179,10 @@ func TestARefusedBlockerIsNotOpenedAgainAtEachMessage(t *testing.T) {
 			requests.Add(1)
 		}
 	}})
-	waitAsNext(t, closing(t, redislock.New(client)), s, "{key}", func() bool { return requests.Load() >= 2 })
-	if dials.Load() != blocker {
+	waitAsNext(t, closing(t, redislock.New(client)), s, "{key}", func() bool {
+		return requests.Load() >= 2 && s.ConfigSet(t.Context(), "maxclients", "100").Err() == nil
+	})
+	if dials.Load() != blocker+1 { // The probe comes last.
 		t.Error(dials.Load(), " connections were opened")
 	}
 }

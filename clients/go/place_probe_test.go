@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -31,13 +34,6 @@ func (s *server) connect(t *testing.T) *redis.Client {
 	return closing(t, redis.NewClient(&redis.Options{Addr: s.address}))
 }
 
-// prefixing renames keys outside Process.
-type prefixing struct{ *redis.Client }
-
-func (p prefixing) SetArgs(ctx context.Context, key string, value any, args redis.SetArgs) *redis.StatusCmd {
-	return p.Client.SetArgs(ctx, "app:"+key, value, args)
-}
-
 func TestAClientThatMissesTheLockIsRefused(t *testing.T) {
 	t.Parallel()
 	s, other := startServer(t), startServer(t)
@@ -53,7 +49,6 @@ func TestAClientThatMissesTheLockIsRefused(t *testing.T) {
 	for name, locks := range map[string]*redislock.Client{
 		"renaming hook": probing(t, s.connect(t), onSet(renameInPlace)),
 		"routing hook":  probing(t, s.connect(t), onSet(toOther)),
-		"wrapper":       probing(t, prefixing{s.Client}),
 		"Sentinel":      probing(t, failover, onSet(renameInPlace)),
 		"cluster":       probing(t, cluster, onSet(renameInPlace)),
 	} {
@@ -85,16 +80,6 @@ func TestABurstWaitsForOneProbe(t *testing.T) {
 	}
 }
 
-// onlyProcess is a mock whose other methods panic.
-type onlyProcess struct {
-	redis.UniversalClient
-	real *redis.Client
-}
-
-func (m onlyProcess) Process(ctx context.Context, cmd redis.Cmder) error {
-	return m.real.Process(ctx, cmd)
-}
-
 func TestAProbeThatProvesNothingGivesTheHoldAndIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	s, next := startServer(t), startServer(t)
@@ -123,9 +108,7 @@ func TestAProbeThatProvesNothingGivesTheHoldAndIsNotRepeated(t *testing.T) {
 				announce(t, sentinel, next)
 			}
 		}),
-		"mock":                    probing(t, onlyProcess{real: s.Client}),
-		"prefix of locks":         probing(t, s.connect(t), processHook(renameAndRestore)),
-		"wrapped prefix of locks": probing(t, struct{ *redis.Client }{s.connect(t)}, processHook(renameInPlace)),
+		"prefix of locks": probing(t, s.connect(t), processHook(renameAndRestore)),
 	} {
 		for number := range 2 {
 			lock(t, t.Context(), locks.Mutex(fmt.Sprint(name, number)))
@@ -144,4 +127,71 @@ func TestACancellationDuringTheProbeReleasesTheLock(t *testing.T) {
 	}))
 	expectKind(t, locks.Do(ctx, "key", nothing), context.Canceled)
 	s.awaitNoKeys(t)
+}
+
+// redirected returns a client whose DialHook leads to the server s. Its options name another one.
+func redirected(t *testing.T, s *server, options redis.Options) *redis.Client {
+	client := closing(t, redis.NewClient(&options))
+	client.AddHook(hook{address: s.address})
+	return client
+}
+
+func TestNoCallerGetsALockWhileTheClientIsSilent(t *testing.T) {
+	t.Parallel()
+	s, decoy := startServer(t), startServer(t)
+	locks := probing(t, redirected(t, s, redis.Options{Addr: decoy.address, DialTimeout: 100 * time.Millisecond}))
+	locks.SetMaxProbeTime(time.Millisecond)
+	check(t, s.process.Process.Signal(syscall.SIGSTOP))
+	patient := inBackground(t.Context(), locks, "patient")
+	err := locks.Do(t.Context(), "hasty", nothing, redislock.WithWait(100*time.Millisecond))
+	expectKind(t, err, redislock.ErrUnavailable)
+	expectError(t, err, "your client has not confirmed")
+	check(t, s.process.Process.Signal(syscall.SIGCONT))
+	expectError(t, <-patient, unseen)
+	decoy.awaitNoKeys(t)
+}
+
+func TestAFailureOfTheClientLeadsToAnotherProbe(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	var probes atomic.Int64
+	failTwice := func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if probes.Add(1) <= 2 {
+			return io.EOF
+		}
+		return next(ctx, cmd)
+	}
+	locks := probing(t, s.connect(t), commandHook{name: "lock.fence", send: failTwice})
+	for range 2 {
+		check(t, locks.Do(t.Context(), "key", nothing))
+	}
+	if probes.Load() != 3 {
+		t.Error(probes.Load(), " probes")
+	}
+}
+
+func TestTheProbeNeedsOnlyThePermissionsOfAHolder(t *testing.T) {
+	t.Parallel()
+	s, decoy := startServer(t), startServer(t)
+	for _, each := range []*server{s, decoy} {
+		each.forbid(t, "lock.fence")
+		each.forbid(t, "set")
+	}
+	expectError(t, probing(t, redirected(t, s, redis.Options{Addr: decoy.address})).Do(t.Context(), "key", nothing), unseen)
+	check(t, probing(t, s.connect(t)).Do(t.Context(), "key", nothing))
+}
+
+func TestAHookThatAnswersForTheServerNeedsNone(t *testing.T) {
+	t.Parallel()
+	mock := func(_ context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
+		if cmd.Name() == "lock.fence" {
+			t.Error("the mock expects no ", cmd)
+		}
+		cmd.(interface{ SetVal(any) }).SetVal(int64(1))
+		return nil
+	}
+	refuse := func(context.Context, redis.Cmder, redis.ProcessHook) error { return errors.New("not expected") }
+	dial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no server") }
+	client := closing(t, redis.NewClient(&redis.Options{Dialer: dial}))
+	check(t, probing(t, client, processHook(mock), onSet(refuse)).Do(t.Context(), "key", nothing))
 }

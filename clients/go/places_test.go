@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
 	"github.com/redis/go-redis/v9"
@@ -71,8 +70,7 @@ func (p *place) openFailover(announced *server, options redis.FailoverOptions) *
 // ways has the ways in which go-redis lets a program change the address, the database or the keys.
 var ways = []struct {
 	name    string
-	differs bool // the package's own connections lead to another place
-	polls   bool // waiters have no subscription, or do not block
+	differs bool // the package's own connections lead to another place, so it must refuse the client
 	open    func(p *place) *redislock.Client
 }{
 	{name: "Dialer", open: func(p *place) *redislock.Client {
@@ -94,10 +92,6 @@ var ways = []struct {
 	{name: "ProcessHook", open: func(p *place) *redislock.Client {
 		p.prefix = "app:"
 		return p.open(redis.NewClient(&redis.Options{Addr: p.real.address}), processHook(renameInPlace))
-	}},
-	{name: "wrapper", polls: true, open: func(p *place) *redislock.Client {
-		client := redis.NewClient(&redis.Options{Addr: p.decoy.address})
-		return p.open(struct{ *redis.Client }{client}, hook{address: p.real.address})
 	}},
 	{name: "DialHook", differs: true, open: func(p *place) *redislock.Client {
 		return p.open(redis.NewClient(&redis.Options{Addr: p.decoy.address}), hook{address: p.real.address})
@@ -144,13 +138,13 @@ var ways = []struct {
 		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(hook{address: p.real.address}) })
 		return p.open(cluster)
 	}},
-	{name: "cluster with a ProcessHook", polls: true, open: func(p *place) *redislock.Client {
+	{name: "cluster with a ProcessHook", open: func(p *place) *redislock.Client {
 		var cluster *redis.ClusterClient
 		p.real, cluster = startCluster(p.T)
 		p.prefix = "app:"
 		return p.open(cluster, processHook(renameInPlace))
 	}},
-	{name: "cluster with a ProcessHook that restores the key", differs: true, open: func(p *place) *redislock.Client {
+	{name: "cluster with a ProcessHook that restores the key", open: func(p *place) *redislock.Client {
 		var cluster *redis.ClusterClient
 		p.real, cluster = startCluster(p.T)
 		p.prefix = "app:"
@@ -166,11 +160,13 @@ func TestAllCommandsFollowTheClient(t *testing.T) {
 			logger, logged := logFile(t)
 			p := &place{T: t, real: startServer(t), decoy: startServer(t), logger: logger}
 			locks := closing(t, way.open(p))
-			locks.SetSecondOpinionTimeout(ttl)
+			if way.differs {
+				expectRefusal(t, locks, p)
+				return
+			}
 			key, count := p.prefix+"{key}", p.prefix+"{key}:count"
-			mustBlock := !way.differs && !way.polls
 			waitAsNext(t, locks, p.real, key, func() bool {
-				return p.real.lockInfo(t, key)["waiters"] == int64(1) && (!mustBlock || p.real.isBlocking(t))
+				return p.real.lockInfo(t, key)["waiters"] == int64(1) && p.real.isBlocking(t)
 			})
 			eventually(t, "the waiter has released", func() bool { return p.real.Exists(t.Context(), key).Val() == 0 })
 
@@ -187,9 +183,6 @@ func TestAllCommandsFollowTheClient(t *testing.T) {
 			if counted := p.real.Get(t.Context(), count).Val(); counted != "2" {
 				t.Errorf("two writes have counted to %q", counted)
 			}
-			if way.differs {
-				return
-			}
 			if warnings := logged("could not be extended"); warnings > 0 {
 				t.Error(warnings, " warnings")
 			}
@@ -200,18 +193,11 @@ func TestAllCommandsFollowTheClient(t *testing.T) {
 	}
 }
 
-func TestASlowClientOverrulesAPoolThatItHasRefutedBefore(t *testing.T) {
-	t.Parallel()
-	s, decoy := startServer(t), startServer(t)
-	client := closing(t, redis.NewClient(&redis.Options{Addr: decoy.address}))
-	client.AddHook(hook{address: s.address})
-	locks := closing(t, redislock.New(client, redislock.WithTTL(ttl)))
-	for _, patience := range []time.Duration{ttl, 0} {
-		locks.SetSecondOpinionTimeout(patience)
-		check(t, locks.Do(t.Context(), "key", func(ctx context.Context, _ int64) error {
-			enough := s.calls(t, "lock.extend") + 1
-			eventually(t, "the lease is extended", func() bool { return ctx.Err() != nil || s.calls(t, "lock.extend") >= enough })
-			return nil
-		}))
+// expectRefusal also lets another program hold the key in the real place. A probe must not take that lock for its own.
+func expectRefusal(t *testing.T, locks *redislock.Client, p *place) {
+	check(t, p.real.Do(t.Context(), "LOCK.ACQUIRE", "{held}", "other", 600_000).Err())
+	for _, key := range []string{"{held}", "{free}"} {
+		expectError(t, locks.Do(t.Context(), key, nothing), "Dialer instead of a DialHook, and DB instead of SELECT")
 	}
+	p.decoy.awaitNoKeys(t)
 }

@@ -3,7 +3,9 @@ package redislock_test
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,15 +29,30 @@ func TestAtLeastCountsFromTheGrantAndOutlastsAnError(t *testing.T) {
 	expectKind(t, locks.Do(ctx, "a", nothing), redislock.ErrTaken)
 }
 
+// watched is a connection that calls a function before each write.
+type watched struct {
+	net.Conn
+	before func(data string)
+}
+
+func (w watched) Write(data []byte) (int, error) {
+	w.before(string(data))
+	return w.Conn.Write(data)
+}
+
 func TestALateExtendDoesNotUndoAtLeast(t *testing.T) {
 	s, events := startServer(t), make(chan struct{}, 100)
-	s.AddHook(hook{before: func(_ context.Context, cmd redis.Cmder) {
-		if cmd.Name() == "lock.extend" && !slices.Contains(cmd.Args(), "EXACT") {
-			events <- struct{}{}
-			time.Sleep(200 * time.Millisecond)
-		}
-	}})
-	mutex := redislock.New(s.Client, longLease).Mutex("key", redislock.WithAtLeast(time.Minute))
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		conn, err := net.Dial("tcp", s.address)
+		return watched{conn, func(data string) {
+			if strings.Contains(data, "LOCK.EXTEND") && !strings.Contains(data, "EXACT") {
+				events <- struct{}{}
+				time.Sleep(200 * time.Millisecond)
+			}
+		}}, err
+	}
+	locks := closing(t, redislock.New(closing(t, redis.NewClient(&redis.Options{Dialer: dial})), longLease))
+	mutex := locks.Mutex("key", redislock.WithAtLeast(time.Minute))
 	lock(t, t.Context(), mutex)
 	eventually(t, "LOCK.EXTEND is on its way", func() bool { return len(events) > 0 })
 	check(t, mutex.Unlock())
@@ -53,9 +70,6 @@ func TestOnlyAnUnansweredRequestIsCancelled(t *testing.T) {
 	client.AddHook(hook{before: func(_ context.Context, cmd redis.Cmder) {
 		if cmd.Name() == "lock.release" {
 			releases <- cmd.Args()
-		} else if cmd.Args()[1] == "unanswered" {
-			cancel()
-			<-t.Context().Done()
 		} else if cmd.Name() == "lock.acquire" {
 			requests.Add(1)
 		}
@@ -64,7 +78,11 @@ func TestOnlyAnUnansweredRequestIsCancelled(t *testing.T) {
 	if slices.Contains(<-releases, "CANCEL") { // On a busy machine, the package can repeat a request.
 		eventually(t, "the cancelled request was repeated", func() bool { return requests.Load() > 1 })
 	}
-	expectKind(t, redislock.New(client).Do(ctx, "unanswered", nothing), context.Canceled)
+	check(t, s.Do(t.Context(), "CLIENT", "PAUSE", 30_000, "WRITE").Err())
+	done := inBackground(ctx, redislock.New(client), "unanswered")
+	eventually(t, "the request is paused", func() bool { return s.isBlocking(t) })
+	cancel()
+	expectKind(t, <-done, context.Canceled)
 	eventually(t, "the request is cancelled", func() bool {
 		select {
 		case words := <-releases:

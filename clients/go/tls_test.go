@@ -13,15 +13,15 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 )
 
-// tlsPoolSize is more than the tries of any command.
-const tlsPoolSize = 16
+// tlsLanes is more than the tries of any command.
+const tlsLanes = 8
 
 // tlsLocks returns locks whose connections to the server have TLS.
 func tlsLocks(t *testing.T, s *server, setup string, defaults ...redislock.Option) *redislock.Client {
 	address, config := serveTLS(t, s)
 	options := &redis.UniversalOptions{
 		Addrs: []string{address}, TLSConfig: config, MasterName: "main",
-		PoolSize: tlsPoolSize, PoolFIFO: setup == "FIFO", ReadTimeout: time.Minute,
+		ReadTimeout: time.Minute,
 	}
 	var client redis.UniversalClient
 	switch setup {
@@ -61,19 +61,7 @@ func startAll(t *testing.T, count int, f func() error) (await func()) {
 	}
 }
 
-// fillPool opens all connections of the pool, with writes that wait for the end of a pause.
-func fillPool(t *testing.T, s *server, write func() error) {
-	t.Helper()
-	check(t, s.Do(t.Context(), "CLIENT", "PAUSE", 30000, "WRITE").Err())
-	await := startAll(t, tlsPoolSize, write)
-	eventually(t, "the pool is full", func() bool {
-		return strings.Count(s.ClientList(t.Context()).Val(), "flags=b") >= tlsPoolSize
-	})
-	check(t, s.ClientUnpause(t.Context()).Err())
-	await()
-}
-
-// timeOut waits until the server has closed all connections that fillPool has left idle.
+// timeOut waits until the server has closed all connections that fillLanes has left idle.
 func timeOut(t *testing.T, s *server, meanwhile func()) {
 	check(t, s.ConfigSet(t.Context(), "timeout", "1").Err())
 	eventually(t, "the idle connections are closed", func() bool {
@@ -96,7 +84,7 @@ func counter(t *testing.T, locks *redislock.Client, mutex *redislock.Mutex) (wri
 
 func TestWithTLSCommandsGetPastClosedConnections(t *testing.T) {
 	t.Parallel()
-	for _, setup := range []string{"single", "FIFO", "NewFailover", "NewFailoverClient", "cluster"} {
+	for _, setup := range []string{"single", "NewFailover", "NewFailoverClient", "cluster"} {
 		t.Run(setup, func(t *testing.T) {
 			t.Parallel()
 			ctx := t.Context()
@@ -110,23 +98,23 @@ func TestWithTLSCommandsGetPastClosedConnections(t *testing.T) {
 			try := func() error { return locks.Do(ctx, "other", nothing, redislock.WithWait(0)) }
 
 			for name, command := range map[string]func() error{"write": write, "read": read, "try": try} {
-				fillPool(t, s, commit)
+				fillLanes(t, s, tlsLanes, commit)
 				check(t, s.ClientKillByFilter(ctx, "TYPE", "normal").Err())
 				if err := command(); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			}
 
-			fillPool(t, s, commit)
+			fillLanes(t, s, tlsLanes, commit)
 			timeOut(t, s, func() {})
 			check(t, commit())
 
-			fillPool(t, s, commit)
+			fillLanes(t, s, tlsLanes, commit)
 			check(t, s.process.Process.Signal(syscall.SIGTERM))
 			check(t, s.process.Wait())
 			check(t, s.start())
 			check(t, commit())
-			if count, _ := s.Get(ctx, "count").Int(); count != 5*tlsPoolSize+3 {
+			if count, _ := s.Get(ctx, "count").Int(); count != 5*tlsLanes+3 {
 				t.Errorf("%d writes have run", count)
 			}
 		})
@@ -140,7 +128,7 @@ func TestWithTLSABusyConnectionHidesNoClosedOnes(t *testing.T) {
 	mutex := locks.Mutex("key")
 	lock(t, t.Context(), mutex)
 	write, commit := counter(t, locks, mutex)
-	fillPool(t, s, commit)
+	fillLanes(t, s, tlsLanes, commit)
 	timeOut(t, s, func() { check(t, locks.Guard(t.Context(), "key", mutex.Token(), "GET", "count").Err()) })
 
 	check(t, s.Do(t.Context(), "CLIENT", "PAUSE", 30000, "WRITE").Err())
@@ -161,7 +149,7 @@ func TestWithTLSAReleaseGetsPastClosedConnections(t *testing.T) {
 	mutex := locks.Mutex("key")
 	lock(t, t.Context(), mutex)
 	_, commit := counter(t, locks, mutex)
-	fillPool(t, s, commit)
+	fillLanes(t, s, tlsLanes, commit)
 	timeOut(t, s, func() {})
 	check(t, mutex.Unlock())
 	eventually(t, "the lock is free", func() bool { return s.Exists(t.Context(), "key").Val() == 0 })
@@ -170,15 +158,13 @@ func TestWithTLSAReleaseGetsPastClosedConnections(t *testing.T) {
 	}
 }
 
-func TestOnlyWritesWithTLSCostAPing(t *testing.T) {
+func TestOnlyTheOpeningCostsAPing(t *testing.T) {
 	t.Parallel()
 	for _, hasTLS := range []bool{false, true} {
 		s := startServer(t)
 		options := &redis.Options{Addr: s.address}
-		want := 0
 		if hasTLS {
 			options.Addr, options.TLSConfig = serveTLS(t, s)
-			want = 2
 		}
 		// Without a lock of this Client, no subscription or slow request sends a PING.
 		client := closing(t, redis.NewClient(options))
@@ -189,8 +175,8 @@ func TestOnlyWritesWithTLSCostAPing(t *testing.T) {
 		check(t, locks.Guard(t.Context(), "key", token, "GET", "count").Err())
 		_, err = locks.Commit(t.Context(), "key", token, [][]any{{"INCR", "count"}})
 		check(t, err)
-		if got := s.calls(t, "ping"); got != want {
-			t.Errorf("%d PINGs instead of %d", got, want)
+		if got := s.calls(t, "ping"); got != 1 {
+			t.Errorf("%d PINGs", got)
 		}
 	}
 }
@@ -202,17 +188,16 @@ func (defaultUser) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.U
 	return auth.NewBasicCredentials("default", "any"), func() error { return nil }, nil
 }
 
-func TestWithTLSASweepCanLogInWithStreamingCredentials(t *testing.T) {
+func TestWithTLSNewConnectionsLogInWithStreamingCredentials(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
-	options := &redis.Options{StreamingCredentialsProvider: defaultUser{}, MinIdleConns: 3}
+	options := &redis.Options{StreamingCredentialsProvider: defaultUser{}}
 	options.Addr, options.TLSConfig = serveTLS(t, s)
 	client := closing(t, redis.NewClient(options))
 	logger, _ := logFile(t)
 	locks := closing(t, redislock.New(client, logger))
 	for range 4 {
 		check(t, locks.Do(t.Context(), "key", nothing))
-		eventually(t, "the pool has its idle connections", func() bool { return client.PoolStats().IdleConns >= 3 })
 		check(t, s.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
 	}
 }

@@ -1,0 +1,280 @@
+package redislock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// errTimeout is what go-redis would return after ReadTimeout.
+var errTimeout = &net.OpError{Op: "read", Net: "tcp", Err: os.ErrDeadlineExceeded}
+
+// errLeftBehind is the result of a follower that was not sent to the server whose reply counts.
+var errLeftBehind = errors.New("redislock: the command was not sent behind its request")
+
+// exchange takes one command through the user's hooks to its master, and brings the reply back. It runs in the
+// goroutine of its caller.
+//
+// A command can have followers, which go behind it in the same write. The hooks see each follower as a command of its
+// own. Its hooks run inside those of the command ahead, because nothing is sent until all have passed.
+type exchange struct {
+	router    *router
+	ctx       context.Context
+	kind      kind
+	followers [][]any
+	patience  time.Duration // how long its connection may be silent before other commands avoid it
+	timeout   time.Duration // how long its connection may be silent before the command fails
+	request   *request      // decides how long a LOCK.ACQUIRE is awaited; otherwise nil
+	blocker   *blocker      // carries the command in place of a lane, or is nil
+	length    func() int64  // returns the milliseconds of a LOCK.EXTEND when it is sent; otherwise nil
+
+	// These fields describe the way, once the hooks have passed the command on.
+	key      string
+	link     *link
+	afterAll context.Context // the command's context after the hooks
+	results  []result        // those of the command and its followers, before the hooks
+
+	// These fields are the outcome.
+	followed []result // the results of the followers after the hooks, or nil unless all were sent
+	sends    int      // how many copies of the command a server may have got, except those that it has redirected
+	sentAt   instant  // when the copy was sent whose result counts, or 0
+}
+
+func (ro *router) newExchange(ctx context.Context, kind kind) *exchange {
+	return &exchange{router: ro, ctx: ctx, kind: kind, patience: maxSilence, timeout: ro.timeoutOf(kind)}
+}
+
+// send returns the result of the command.
+func (x *exchange) send(words []any) result {
+	if server, isInMemory := x.router.redis.(*memoryServer); isInMemory {
+		return x.sendInMemory(server, words)
+	}
+	if len(x.followers) > 0 {
+		x.followed = make([]result, len(x.followers))
+	}
+	outcome := x.pass(words, nil)
+	if len(x.results) <= len(x.followers) {
+		x.followed = nil
+	}
+	return outcome
+}
+
+// sendInMemory leaves the followers out, because there is no round trip to save.
+func (x *exchange) sendInMemory(server *memoryServer, words []any) result {
+	if err := x.ctx.Err(); err != nil {
+		return result{err: err}
+	}
+	words, err := freeze(words)
+	if err != nil {
+		return result{err: err}
+	}
+	x.sends++
+	cmd := newLockCmd(x.ctx, words)
+	err = server.Process(x.ctx, cmd)
+	return result{cmd.Val(), err}
+}
+
+// pass takes the command or a follower through the hooks of a cluster client, if there is one. ahead has the commands
+// that have passed all hooks.
+func (x *exchange) pass(words []any, ahead [][]any) result {
+	if x.router.clusterHooks == nil {
+		return x.passNode(x.ctx, words, ahead)
+	}
+	return x.runHooks(x.ctx, x.router.clusterHooks(), words, func(ctx context.Context, words []any) result {
+		return x.passNode(ctx, words, ahead)
+	})
+}
+
+// passNode takes the command or a follower through the hooks of the master's client.
+func (x *exchange) passNode(ctx context.Context, words []any, ahead [][]any) result {
+	isFollower := len(ahead) > 0
+	if !isFollower {
+		if err := x.findLink(words); err != nil {
+			return result{err: err}
+		}
+	}
+	return x.runHooks(ctx, x.link.hooks, words, func(ctx context.Context, words []any) result {
+		if !isFollower { // A hook can pass the command on again.
+			x.afterAll, x.results = ctx, nil
+		}
+		return x.gather(words, ahead)
+	})
+}
+
+func (x *exchange) runHooks(
+	ctx context.Context, hooks redis.ProcessHook, words []any, onward func(context.Context, []any) result,
+) result {
+	e := newErrand(ctx, words, onward)
+	outcome := e.run(ctx, hooks)
+	if e.mayHaveGoneAstray(ctx, outcome.err) {
+		x.sends++
+	}
+	return outcome
+}
+
+// gather gets the command or a follower after the hooks. It adds the next follower, or else delivers all.
+func (x *exchange) gather(words []any, ahead [][]any) result {
+	words, err := freeze(words)
+	if err != nil {
+		return result{err: err}
+	}
+	index := len(ahead)
+	commands := append(ahead, words)
+	if x.results == nil && index < len(x.followers) {
+		x.followed[index] = x.pass(append([]any(nil), x.followers[index]...), commands)
+	}
+	if x.results == nil { // This is the last command, or a hook has held the next one back.
+		x.results = x.deliver(commands)
+	}
+	if index >= len(x.results) {
+		return result{err: errLeftBehind}
+	}
+	return x.results[index]
+}
+
+// findLink chooses the master by the key as the hooks of a cluster client have left it.
+func (x *exchange) findLink(words []any) (err error) {
+	key, isString := words[keyPosition(words)].(string)
+	if !isString {
+		key = fmt.Sprint(words[keyPosition(words)])
+	}
+	x.key = key
+	if x.router.knowsMasters() {
+		x.link, err = x.router.linkFor(key)
+		return err
+	}
+	found := make(chan *parcel, 1)
+	go func() { found <- &parcel{err: x.router.learnMasters(key)} }() // go-redis may wait for a frozen node.
+	lookup, err := x.await(found, nil)
+	if err != nil {
+		return err
+	}
+	if lookup.err != nil {
+		return lookup.err
+	}
+	x.link, err = x.router.linkFor(key)
+	return err
+}
+
+// deliver follows the redirections of a cluster. It returns at least the result of the command.
+func (x *exchange) deliver(commands [][]any) []result {
+	if x.blocker != nil { // After a redirection, the waiter sends an ordinary request.
+		x.sends++
+		return x.blocker.carry(x.ctx, commands)
+	}
+	results := x.travel(x.link, commands, false)
+	cluster, isCluster := x.router.redis.(*redis.ClusterClient)
+	for tries := 0; isCluster && tries < cluster.Options().MaxRedirects && isRedirection(results[0].err); tries++ {
+		x.sends--
+		x.router.lookForMasters()
+		reply := strings.Fields(replyText(results[0].err))
+		isAsked := reply[0] == "ASK"
+		if isAsked { // ASKING covers only one command.
+			commands = commands[:1]
+		}
+		results = x.travel(x.router.linkAt(cluster, x.link, reply[len(reply)-1]), commands, isAsked)
+	}
+	return results
+}
+
+// travel posts the commands, and waits for their results. If the connection is silent, it posts a copy of a request or
+// a release, and the first reply counts. When it returns, nothing that is unsent will be sent.
+func (x *exchange) travel(k *link, commands [][]any, isAsked bool) []result {
+	if err := x.context().Err(); err != nil {
+		return []result{{err: err}}
+	}
+	news := make(chan *parcel, 3) // Two parcels end, and one reports silence.
+	first := newParcel(x, commands, isAsked, news)
+	first.reportsSilence = x.kind.isRepeated()
+	k.post(first)
+	defer x.settle(first)
+	for underWay := 1; ; {
+		p, err := x.await(news, first)
+		if err != nil {
+			return []result{{err: err}}
+		}
+		if p == nil {
+			second := newParcel(x, commands, isAsked, news)
+			x.linkForCopy(k).post(second)
+			defer x.settle(second)
+			underWay++
+			continue
+		}
+		underWay--
+		if results := p.results(); underWay == 0 || isAnswer(results[0].err) {
+			x.sentAt = p.sentAt
+			return results
+		}
+	}
+}
+
+// linkForCopy returns the link to the present master, which may have changed during the silence.
+func (x *exchange) linkForCopy(silent *link) *link {
+	if silent == x.link {
+		if present, err := x.router.linkFor(x.key); err == nil {
+			return present
+		}
+	}
+	return silent
+}
+
+// settle withdraws a parcel, and counts it if it was sent.
+func (x *exchange) settle(p *parcel) {
+	if isSent := p.withdraw(); isSent {
+		x.sends++
+	}
+}
+
+// context returns the context that ends the exchange. A hook may limit a guard or a commit, as it could in go-redis.
+func (x *exchange) context() context.Context {
+	if x.kind.isGuarded() && x.afterAll != nil {
+		return x.afterAll
+	}
+	return x.ctx
+}
+
+// await returns the next news, or the reason why the caller no longer waits. p is nil while the master is unknown.
+func (x *exchange) await(news <-chan *parcel, p *parcel) (*parcel, error) {
+	if x.request != nil {
+		var next *parcel
+		err := awaitPatiently(x.ctx, x.request, news, p, &next)
+		return next, err
+	}
+	ctx := x.context()
+	if next, hasArrived := receive(news, ctx.Done()); hasArrived {
+		return next, nil
+	}
+	if p == nil || x.kind.isRepeated() || p.withdrawIfUnsent() {
+		return nil, ctx.Err()
+	}
+	// Only the reply tells what has run. So as in go-redis, nothing but a deadline ends this wait.
+	var overdue <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok && p.link.obeysDeadlines {
+		overdue = time.After(time.Until(deadline))
+	}
+	if next, hasArrived := receive(news, overdue); hasArrived {
+		return next, nil
+	}
+	return nil, errTimeout
+}
+
+// receive waits for a value until the end. It prefers a value that has arrived.
+func receive[T, E any](values <-chan T, end <-chan E) (value T, hasArrived bool) {
+	select {
+	case value = <-values:
+		return value, true
+	case <-end:
+	}
+	select {
+	case value = <-values:
+		return value, true
+	default:
+		return value, false
+	}
+}

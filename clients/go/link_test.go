@@ -1,0 +1,209 @@
+package redislock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// lockAll lets each caller take and release some locks of its own.
+func lockAll(t *testing.T, locks *Client, callers, turns int, options ...Option) {
+	var group sync.WaitGroup
+	for number := range callers {
+		group.Go(func() {
+			for range turns {
+				if err := locks.Do(t.Context(), fmt.Sprint(number), sleepFor(0), options...); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	group.Wait()
+}
+
+func TestWaitingCommandsTravelTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{roundTrip: 4 * time.Millisecond}
+		lockAll(t, fakeLocks(t, s), 200, 10)
+		for _, name := range []string{"LOCK.ACQUIRE", "LOCK.RELEASE"} {
+			if commands, writes := s.count(name); commands != 2000 || writes > commands/4 {
+				t.Errorf("%d times %s in %d writes", commands, name, writes)
+			}
+		}
+	})
+}
+
+func TestOneCallerNeedsOneConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{roundTrip: time.Millisecond}
+		lockAll(t, fakeLocks(t, s), 1, 10)
+		if s.dials != 1 {
+			t.Error(s.dials, " connections")
+		}
+	})
+}
+
+// In a large batch, the last grants would arrive after their leases.
+func TestRepliesThatAreWithheldOneByOneGetMoreConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{before: func([]string) error {
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		}}
+		lockAll(t, fakeLocks(t, s), 500, 1, WithTTL(2*time.Second), WithWait(0))
+		if commands, _ := s.count("LOCK.ACQUIRE"); commands != 500 {
+			t.Error(commands, " requests")
+		}
+	})
+}
+
+func TestAnOutageCostsFewConnections(t *testing.T) {
+	for name, dial := range map[string]func() error{
+		"refusal": func() error { return &net.OpError{Op: "dial", Err: io.EOF} },
+		"silence": func() error { time.Sleep(time.Minute); return io.EOF },
+		"hang-up": func() error { return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const length = 10 * time.Second
+				var isOut atomic.Bool
+				s := &fakeServer{}
+				s.dial = func() error {
+					if isOut.Load() {
+						return dial()
+					}
+					return nil
+				}
+				s.before = func([]string) error {
+					if isOut.Load() {
+						return io.EOF
+					}
+					return nil
+				}
+				locks := fakeLocks(t, s)
+				lockAll(t, locks, 1, 1)
+				isOut.Store(true)
+				time.AfterFunc(length, func() {
+					s.mu.Lock()
+					defer s.mu.Unlock()
+					if s.dials > openingBurst+int(length/backOff)+2 {
+						t.Error(s.dials, " connections")
+					}
+					isOut.Store(false)
+				})
+				lockAll(t, locks, 100, 1)
+			})
+		})
+	}
+}
+
+func TestACommitThatWaitsForAConnectionIsNeverSentAfterItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{dial: func() error {
+			time.Sleep(2 * time.Second)
+			return nil
+		}}
+		locks := fakeLocks(t, s)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := locks.Commit(ctx, "k", 1, [][]any{{"INCR", "count"}})
+		time.Sleep(time.Minute)
+		if commits, _ := s.count("LOCK.COMMIT"); commits > 0 || err != context.DeadlineExceeded {
+			t.Error(commits, err)
+		}
+	})
+}
+
+func TestACancellationDoesNotHideTheReplyToACommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := fakeLocks(t, &fakeServer{roundTrip: 100 * time.Millisecond})
+		err := locks.Do(t.Context(), "k", func(ctx context.Context, token int64) error {
+			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			defer cancel()
+			_, err := locks.Commit(ctx, "k", token, [][]any{{"INCR", "count"}})
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestASilentCommitGetsTheTimeOfTheReplicasAndIsSentOnce(t *testing.T) {
+	for silence, want := range map[time.Duration]error{14 * time.Second: nil, 16 * time.Second: ErrUnconfirmed} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &fakeServer{before: func(words []string) error {
+				if words[0] == "LOCK.COMMIT" {
+					time.Sleep(silence)
+				}
+				return nil
+			}}
+			locks := fakeLocks(t, s)
+			err := locks.Do(t.Context(), "k", func(ctx context.Context, token int64) error {
+				_, err := locks.Commit(ctx, "k", token, [][]any{{"INCR", "count"}})
+				return err
+			}, WithTTL(3*time.Second))
+			if commits, _ := s.count("LOCK.COMMIT"); commits != 1 || !errors.Is(err, want) {
+				t.Error(commits, err)
+			}
+		})
+	}
+}
+
+func TestABadWordFailsNoOtherCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := fakeLocks(t, &fakeServer{roundTrip: time.Millisecond})
+		_ = locks.Do(t.Context(), "k", func(ctx context.Context, token int64) error {
+			var group sync.WaitGroup
+			for number := range 200 {
+				group.Go(func() {
+					value := []any{"good", struct{}{}}[number%2]
+					_, err := locks.Commit(ctx, "k", token, [][]any{{"SET", "a", value}})
+					if (err == nil) != (value == "good") || errors.Is(err, ErrUnconfirmed) {
+						t.Error(value, err)
+					}
+				})
+			}
+			group.Wait()
+			return nil
+		})
+	})
+}
+
+func TestAShortLeasePassesLongOnesThatWaitForAReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := fakeLocks(t, &fakeServer{before: func(words []string) error {
+			if words[0] == "LOCK.EXTEND" && slices.Contains(words, "60000") {
+				time.Sleep(10 * time.Second)
+			}
+			return nil
+		}})
+		for number := range 100 {
+			go locks.Do(t.Context(), fmt.Sprint("long", number), sleepFor(40*time.Second), WithTTL(time.Minute))
+		}
+		time.Sleep(19 * time.Second)
+		expectSuccesses(t, locks, 20, WithTTL(time.Second))
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestUnusedConnectionsClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := fakeLocks(t, &fakeServer{roundTrip: time.Millisecond})
+		lockAll(t, locks, 50, 2)
+		time.Sleep(unusedAfter + time.Second)
+		k, _ := locks.router.linkFor("k")
+		if !k.isUnused(locks.router.now()) {
+			t.Error("a lane is open")
+		}
+		lockAll(t, locks, 1, 1, WithWait(0))
+	})
+}
