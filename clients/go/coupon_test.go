@@ -83,7 +83,7 @@ func TestEachUserGetsOneCouponWhileTheStockLasts(t *testing.T) {
 	expectClaim(t, locks, "alice", true)
 	expectClaim(t, locks, "bob", false)
 	expectOnlyAliceWon(t, s, "0")
-	s.expectCommits(t, 1)
+	s.expectCommits(t, 2) // The second one only confirms the first.
 }
 
 func TestAClaimSettlesACommitWhoseReplyIsLost(t *testing.T) {
@@ -96,7 +96,7 @@ func TestAClaimSettlesACommitWhoseReplyIsLost(t *testing.T) {
 	})
 	expectClaim(t, locks, "alice", true)
 	expectOnlyAliceWon(t, s, "4")
-	s.expectCommits(t, 1)
+	s.expectCommits(t, 2)
 }
 
 func TestAClaimOutlastsALostLock(t *testing.T) {

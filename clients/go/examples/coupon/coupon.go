@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	redislock "github.com/redis-lock/redis-lock/clients/go"
@@ -18,15 +19,14 @@ const lock = "{sale}:lock"
 // After an error, the claim is not settled, so tell the user neither yes nor no. Calling Claim again later is safe, and
 // settles it. Only a [redislock.HaltedError] needs a repair of the data first.
 func Claim(ctx context.Context, locks *redislock.Client, user string) (bool, error) {
+	reads := [][]any{{"SISMEMBER", "{sale}:winners", user}, {"GET", "{sale}:stock"}}
 	for range 20 {
-		var hasCoupon bool
-		err := locks.Do(ctx, lock, func(ctx context.Context, token int64) (err error) {
-			hasCoupon, err = claimOnce(ctx, locks, token, user)
-			return err
+		replies, err := locks.Update(ctx, lock, reads, func(_ context.Context, read []any) ([][]any, error) {
+			return writesOfClaim(user, read[0], read[1])
 		}, redislock.WithWait(time.Minute))
 		switch {
 		case err == nil:
-			return hasCoupon, nil
+			return len(replies) > 0, nil
 		case errors.Is(err, redislock.ErrUnconfirmed), errors.Is(err, redislock.ErrLost):
 		case redis.IsNoReplicasError(err): // The commit has got NOREPLICAS, or the wait has ended with it.
 		default:
@@ -41,18 +41,18 @@ func Claim(ctx context.Context, locks *redislock.Client, user string) (bool, err
 	return false, fmt.Errorf("the claim of %s is not settled: call Claim again", user)
 }
 
-func claimOnce(ctx context.Context, locks *redislock.Client, token int64, user string) (bool, error) {
-	hasWon, err := locks.Guard(ctx, lock, token, "SISMEMBER", "{sale}:winners", user).Bool()
-	if err != nil || hasWon { // An earlier try may have run.
-		return hasWon, err
+// writesOfClaim returns no writes if the user gets no coupon.
+func writesOfClaim(user string, hasWon, stock any) ([][]any, error) {
+	if hasWon == int64(1) { // An earlier try may have run. A commit of a read waits until the replicas have its writes.
+		return [][]any{{"SISMEMBER", "{sale}:winners", user}}, nil
 	}
-	stock, err := locks.Guard(ctx, lock, token, "GET", "{sale}:stock").Int64()
-	if err != nil && err != redis.Nil {
-		return false, err
+	text, exists := stock.(string)
+	if !exists {
+		return nil, nil
 	}
-	if stock <= 0 {
-		return false, nil
+	left, err := strconv.Atoi(text)
+	if err != nil || left <= 0 {
+		return nil, err
 	}
-	_, err = locks.Commit(ctx, lock, token, [][]any{{"DECR", "{sale}:stock"}, {"SADD", "{sale}:winners", user}})
-	return err == nil, err
+	return [][]any{{"DECR", "{sale}:stock"}, {"SADD", "{sale}:winners", user}}, nil
 }
