@@ -11,7 +11,11 @@ import (
 // crowd gives each lock its own key, and counts the locks of a round.
 func crowd(task task) responder {
 	var usedKeys atomic.Int64
-	work := func() { time.Sleep(duration(task.work)) }
+	work := func() {
+		if task.work > 0 {
+			time.Sleep(duration(task.work))
+		}
+	}
 	return func(seconds float64) any {
 		before := usedKeys.Load()
 		end := time.Now().Add(duration(seconds))
