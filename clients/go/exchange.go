@@ -41,9 +41,10 @@ type exchange struct {
 	results  []result        // those of the command and its followers, before the hooks
 
 	// These fields are the outcome.
-	followed []result // the results of the followers after the hooks, or nil unless all were sent
-	sends    int      // how many copies of the command a server may have got, except those that it has redirected
-	sentAt   instant  // when the copy was sent whose result counts, or 0
+	followed      []result // the results of the followers after the hooks, or nil unless all were sent
+	sends         int      // how many copies of the command a server may have got, except those that it has redirected
+	hasMetSilence bool
+	sentAt        instant // when the copy was sent whose result counts, or 0
 }
 
 func (ro *router) newExchange(ctx context.Context, kind kind) *exchange {
@@ -184,7 +185,7 @@ func (x *exchange) deliver(commands [][]any) []result {
 }
 
 // travel posts the commands, and waits for their results. If the connection is silent, it posts a copy of a request or
-// a release, and the first reply counts. When it returns, nothing that is unsent will be sent.
+// a release without followers, and the first reply counts. When it returns, nothing that is unsent will be sent.
 func (x *exchange) travel(k *link, commands [][]any, isAsked bool) []result {
 	if err := x.context().Err(); err != nil {
 		return []result{{err: err}}
@@ -200,7 +201,8 @@ func (x *exchange) travel(k *link, commands [][]any, isAsked bool) []result {
 			return []result{{err: err}}
 		}
 		if p == nil {
-			second := newParcel(x, commands, isAsked, news)
+			x.hasMetSilence = true
+			second := newParcel(x, commands[:1], isAsked, news) // A follower may be the cause.
 			x.linkForCopy(k).post(second)
 			defer x.settle(second)
 			underWay++

@@ -2,11 +2,8 @@ package redislock
 
 import (
 	"context"
-	"encoding"
 	"errors"
 	"fmt"
-	"net"
-	"reflect"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -56,7 +53,7 @@ func (c *Client) Update(
 	err := c.Do(ctx, key, func(work context.Context, _ int64) (err error) {
 		replies, err = u.run(ctx, innermost(work))
 		return err
-	}, u.lockOptions...)
+	}, append(u.lockOptions, func(s *settings) { s.reads = reads })...)
 	return replies, err
 }
 
@@ -69,33 +66,14 @@ func (u *update) check() error {
 		if err := checkWords(command); err != nil {
 			return err
 		}
-		for _, word := range command {
-			if !canEncode(word) {
-				return fmt.Errorf("%s %T (implement encoding.BinaryMarshaler)", cannotEncode, word)
-			}
+		if _, err := freeze(command); err != nil {
+			return err
 		}
 		if !isRead(command) {
 			return fmt.Errorf("redislock: read %d of Update is no command that only reads", index+1)
 		}
 	}
 	return nil
-}
-
-// canEncode reports whether go-redis can send a word. It would find that out only while it writes the command.
-func canEncode(word any) bool {
-	switch word.(type) {
-	case nil, []byte, net.IP, encoding.BinaryMarshaler:
-		return true
-	}
-	plain := reflect.TypeOf(word)
-	if plain.Kind() == reflect.Pointer {
-		plain = plain.Elem()
-	}
-	switch reflect.Zero(plain).Interface().(type) {
-	case string, bool, int, int8, int16, int32, int64, uint, uint8, uint16, uint32, uint64, uintptr, float32, float64:
-		return true
-	}
-	return false
 }
 
 // run is the work under the lock. ctx is the caller's context.
@@ -114,8 +92,11 @@ func (u *update) run(ctx context.Context, l *lease) ([]any, error) {
 	return u.commit(ctx, l, writes)
 }
 
-// read returns the replies of the reads.
+// read returns the replies of the reads. They have come with the grant, unless one has failed or is missing.
 func (u *update) read(l *lease) ([]any, error) {
+	if l.grant.read != nil {
+		return l.grant.read, nil
+	}
 	replies := make([]any, len(u.reads))
 	for index, command := range u.reads {
 		reply, err := u.client.Guard(l.work, u.key, l.grant.number, command...).Result()
@@ -142,7 +123,7 @@ func (u *update) commit(ctx context.Context, l *lease, writes [][]any) (replies 
 		return nil, err
 	}
 	// Only LOCK.RELEASE has CANCEL, without which a late copy of the request would take the lock for nobody.
-	releases := l.atLeast == 0 && !l.needsCancel()
+	releases := l.atLeast == 0 && !l.mayArrive.Load()
 	if releases {
 		u.commitOptions = append(u.commitOptions, withRelease)
 	}

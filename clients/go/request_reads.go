@@ -1,0 +1,42 @@
+package redislock
+
+import (
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// readsBehind returns the guards that follow a LOCK.ACQUIRE of Update in the same write. They name the owner, because
+// the token is not known yet. So the server runs them only if that request has brought the lock.
+func (r *request) readsBehind() (guards [][]any) {
+	if r.omitsReads.Load() {
+		return nil
+	}
+	for _, read := range r.reads {
+		guards = append(guards, slices.Concat([]any{"LOCK.GUARD", r.keys[0], "OWNER", r.owner.name}, read))
+	}
+	return guards
+}
+
+// takeReads returns the replies of the guards behind a grant, or nil unless all have worked. A huge or slow read must
+// not fail each try, so after such trouble, the later tries go without.
+func (r *request) takeReads(x *exchange, reply lockReply) []any {
+	isBroken := reply.isSent && slices.ContainsFunc(x.results, func(each result) bool {
+		return !isAnswer(each.err)
+	})
+	isLate := reply.err == nil && !r.isInTime(reply)
+	if isBroken || isLate || x.hasMetSilence {
+		r.omitsReads.Store(true)
+	}
+	if reply.err != nil || x.followed == nil {
+		return nil
+	}
+	replies := make([]any, len(x.followed))
+	for index, each := range x.followed {
+		if each.err != nil && each.err != redis.Nil {
+			return nil
+		}
+		replies[index] = each.value
+	}
+	return replies
+}
