@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -32,6 +31,7 @@ type exchange struct {
 	timeout   time.Duration // how long its connection may be silent before the command fails
 	request   *request      // decides how long a LOCK.ACQUIRE is awaited; otherwise nil
 	blocker   *blocker      // carries the command in place of a lane, or is nil
+	dueAt     instant       // when the caller of a release stops waiting, or never
 	length    func() int64  // returns the milliseconds of a LOCK.EXTEND when it is sent; otherwise nil
 
 	// These fields describe the way, once the hooks have passed the command on.
@@ -43,12 +43,13 @@ type exchange struct {
 	// These fields are the outcome.
 	followed      []result // the results of the followers after the hooks, or nil unless all were sent
 	sends         int      // how many copies of the command a server may have got, except those that it has redirected
+	overdue       *journey // that of a release whose caller has stopped waiting, or nil
 	hasMetSilence bool
 	sentAt        instant // when the copy was sent whose result counts, or 0
 }
 
 func (ro *router) newExchange(ctx context.Context, kind kind) *exchange {
-	return &exchange{router: ro, ctx: ctx, kind: kind, patience: maxSilence, timeout: ro.timeoutOf(kind)}
+	return &exchange{router: ro, ctx: ctx, kind: kind, dueAt: never, patience: maxSilence, timeout: ro.timeoutOf(kind)}
 }
 
 // send returns the result of the command.
@@ -112,7 +113,7 @@ func (x *exchange) runHooks(
 	ctx context.Context, hooks redis.ProcessHook, words []any, onward func(context.Context, []any) result,
 ) result {
 	e := newErrand(ctx, words, onward)
-	outcome := e.run(ctx, hooks)
+	outcome := e.run(hooks)
 	if e.mayHaveGoneAstray(ctx, outcome.err) {
 		x.sends++
 	}
@@ -146,91 +147,48 @@ func (x *exchange) findLink(words []any) (err error) {
 		key = fmt.Sprint(words[keyPosition(words)])
 	}
 	x.key = key
-	if x.router.knowsMasters() {
-		x.link, err = x.router.linkFor(key)
-		return err
-	}
-	found := make(chan *parcel, 1)
-	go func() { found <- &parcel{err: x.router.learnMasters(key)} }() // go-redis may wait for a frozen node.
-	lookup, err := x.await(found, nil)
-	if err != nil {
-		return err
-	}
-	if lookup.err != nil {
-		return lookup.err
+	if !x.router.knowsMasters() {
+		if err := x.awaitMasters(); err != nil {
+			return err
+		}
 	}
 	x.link, err = x.router.linkFor(key)
 	return err
 }
 
-// deliver follows the redirections of a cluster. It returns at least the result of the command.
+func (x *exchange) awaitMasters() error {
+	key := x.key
+	var failure error
+	found := make(chan event)
+	go func() { // go-redis may wait for a frozen node.
+		defer close(found)
+		failure = x.router.learnMasters(key)
+	}()
+	if _, err := x.await(found, nil); err != nil {
+		return err
+	}
+	return failure
+}
+
+// deliver returns at least the result of the command.
 func (x *exchange) deliver(commands [][]any) []result {
+	if err := x.context().Err(); err != nil {
+		return []result{{err: err}}
+	}
 	if x.blocker != nil { // After a redirection, the waiter sends an ordinary request.
 		x.sends++
 		return x.blocker.carry(x.ctx, commands)
 	}
-	results := x.travel(x.link, commands, false)
-	cluster, isCluster := x.router.redis.(*redis.ClusterClient)
-	for tries := 0; isCluster && tries < cluster.Options().MaxRedirects && isRedirection(results[0].err); tries++ {
-		x.sends--
-		x.router.lookForMasters()
-		reply := strings.Fields(replyText(results[0].err))
-		isAsked := reply[0] == "ASK"
-		if isAsked { // ASKING covers only one command.
-			commands = commands[:1]
-		}
-		results = x.travel(x.router.linkAt(cluster, x.link, reply[len(reply)-1]), commands, isAsked)
+	if x.overdue != nil { // A hook has passed the release on again.
+		return []result{{err: errOverdue}}
+	}
+	j := journey{exchange: x, commands: commands}
+	j.start(x.link, false)
+	results := j.finish()
+	if results[0].err == errOverdue {
+		x.overdue = new(j)
 	}
 	return results
-}
-
-// travel posts the commands, and waits for their results. If the connection is silent, it posts a copy of a request or
-// a release without followers, and the first reply counts. When it returns, nothing that is unsent will be sent.
-func (x *exchange) travel(k *link, commands [][]any, isAsked bool) []result {
-	if err := x.context().Err(); err != nil {
-		return []result{{err: err}}
-	}
-	news := make(chan *parcel, 3) // Two parcels end, and one reports silence.
-	first := newParcel(x, commands, isAsked, news)
-	first.reportsSilence = x.kind.isRepeated()
-	k.post(first)
-	defer x.settle(first)
-	for underWay := 1; ; {
-		p, err := x.await(news, first)
-		if err != nil {
-			return []result{{err: err}}
-		}
-		if p == nil {
-			x.hasMetSilence = true
-			second := newParcel(x, commands[:1], isAsked, news) // A follower may be the cause.
-			x.linkForCopy(k).post(second)
-			defer x.settle(second)
-			underWay++
-			continue
-		}
-		underWay--
-		if results := p.results(); underWay == 0 || isAnswer(results[0].err) {
-			x.sentAt = p.sentAt
-			return results
-		}
-	}
-}
-
-// linkForCopy returns the link to the present master, which may have changed during the silence.
-func (x *exchange) linkForCopy(silent *link) *link {
-	if silent == x.link {
-		if present, err := x.router.linkFor(x.key); err == nil {
-			return present
-		}
-	}
-	return silent
-}
-
-// settle withdraws a parcel, and counts it if it was sent.
-func (x *exchange) settle(p *parcel) {
-	if isSent := p.withdraw(); isSent {
-		x.sends++
-	}
 }
 
 // context returns the context that ends the exchange. A hook may limit a guard or a commit, as it could in go-redis.
@@ -239,44 +197,4 @@ func (x *exchange) context() context.Context {
 		return x.afterAll
 	}
 	return x.ctx
-}
-
-// await returns the next news, or the reason why the caller no longer waits. p is nil while the master is unknown.
-func (x *exchange) await(news <-chan *parcel, p *parcel) (*parcel, error) {
-	if x.request != nil {
-		var next *parcel
-		err := awaitPatiently(x.ctx, x.request, news, p, &next)
-		return next, err
-	}
-	ctx := x.context()
-	if next, hasArrived := receive(news, ctx.Done()); hasArrived {
-		return next, nil
-	}
-	if p == nil || x.kind.isRepeated() || p.withdrawIfUnsent() {
-		return nil, ctx.Err()
-	}
-	// Only the reply tells what has run. So as in go-redis, nothing but a deadline ends this wait.
-	var overdue <-chan time.Time
-	if deadline, ok := ctx.Deadline(); ok && p.link.obeysDeadlines {
-		overdue = time.After(time.Until(deadline))
-	}
-	if next, hasArrived := receive(news, overdue); hasArrived {
-		return next, nil
-	}
-	return nil, errTimeout
-}
-
-// receive waits for a value until the end. It prefers a value that has arrived.
-func receive[T, E any](values <-chan T, end <-chan E) (value T, hasArrived bool) {
-	select {
-	case value = <-values:
-		return value, true
-	case <-end:
-	}
-	select {
-	case value = <-values:
-		return value, true
-	default:
-		return value, false
-	}
 }

@@ -35,10 +35,12 @@ type lane struct {
 	isBusy     bool // it opens, or awaits replies
 	isSilent   bool
 	begunAt    instant // when it became busy
+	quietFrom  instant // the same, but moved on by each stop of the process
 	patience   time.Duration
 	line       *line // the one whose batch it carries, or nil
 	batch      []*parcel
 	cmds       []redis.Cmder // those of the batch
+	spareCmds  []*redis.Cmd  // Each batch uses them again.
 }
 
 func newLane(k *link, at instant, patience time.Duration) *lane {
@@ -57,7 +59,7 @@ func (l *lane) isAwaited() bool {
 
 // begin starts the time in which the lane should get a reply.
 func (l *lane) begin(at instant, patience time.Duration) {
-	l.isBusy, l.begunAt, l.patience = true, at, patience
+	l.isBusy, l.begunAt, l.quietFrom, l.patience = true, at, at, patience
 	l.link.watchBy(at.add(patience), at)
 }
 
@@ -208,7 +210,6 @@ func (l *lane) load(line *line, at instant) {
 		if p := line.queue[taken]; !p.isOver {
 			p.board(l, at)
 			l.batch = append(l.batch, p)
-			l.cmds = append(l.cmds, p.cmds...)
 			patience = min(patience, p.exchange.patience, p.exchange.timeout)
 		}
 	}
@@ -223,6 +224,16 @@ func (l *lane) load(line *line, at instant) {
 	l.begin(at, patience)
 }
 
+// add appends a command to the batch.
+func (l *lane) add(words []any) {
+	if len(l.spareCmds) == len(l.cmds) {
+		l.spareCmds = append(l.spareCmds, new(redis.Cmd))
+	}
+	cmd := l.spareCmds[len(l.cmds)]
+	*cmd = *redis.NewCmd(context.Background(), words...)
+	l.cmds = append(l.cmds, cmd)
+}
+
 func (l *lane) unload() {
 	l.line.lanes--
 	if l.isSilent {
@@ -230,7 +241,10 @@ func (l *lane) unload() {
 	}
 	l.line, l.isBusy, l.isSilent = nil, false, false
 	l.batch = slices.Delete(l.batch, 0, len(l.batch))
-	l.cmds = slices.Delete(l.cmds, 0, len(l.cmds))
+	for _, cmd := range l.spareCmds[:len(l.cmds)] { // The values may be large.
+		*cmd = redis.Cmd{}
+	}
+	l.cmds = l.cmds[:0]
 }
 
 // putBack returns a batch of which nothing was written.
@@ -243,9 +257,6 @@ func (l *lane) putBack() {
 			unsent = append(unsent, p)
 		}
 	}
-	for _, cmd := range l.cmds {
-		cmd.SetErr(nil)
-	}
 	l.line.queue = append(unsent, l.line.queue...)
 	if l.link.isRetired {
 		l.link.failQueued(errReplaced)
@@ -257,7 +268,11 @@ func (l *lane) handOut() {
 	k, line, heardAt := l.link, l.line, l.heardAt()
 	isBroken, isNoMaster := false, false
 	for _, p := range l.batch {
-		err := p.own()[0].Err()
+		results := make([]result, len(p.commands))
+		for index := range results {
+			results[index].value, results[index].err = l.spareCmds[p.position+index].Result()
+		}
+		err := results[0].err
 		if err == nil || err == redis.Nil {
 			line.recordGoodReply(heardAt)
 		} else if !isRefusal(err) {
@@ -272,9 +287,9 @@ func (l *lane) handOut() {
 		}
 		// The new master may lack what a replaced one has run. But a refusal lets a write try again.
 		if k.isRetired && !provesNotRun(err) {
-			p.finish(errReplaced)
+			p.fail(errReplaced)
 		} else {
-			p.finish(nil)
+			p.finish(results)
 		}
 	}
 	if isBroken {

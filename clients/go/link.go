@@ -89,10 +89,11 @@ func (k *link) post(p *parcel) {
 	p.link, p.postedAt = k, at
 	k.parcels++
 	if k.isRetired {
-		p.finish(errReplaced)
+		p.fail(errReplaced)
 		return
 	}
 	p.line().queue = append(p.line().queue, p)
+	k.watchBy(p.dueAt, at)
 	k.dispatch(at)
 }
 
@@ -220,7 +221,7 @@ func (k *link) remove(l *lane, err error) {
 func (k *link) failQueued(err error) {
 	for kind := range kinds {
 		for _, p := range k.lines[kind].queue {
-			p.finish(err)
+			p.fail(err)
 		}
 		k.lines[kind].queue = nil
 	}
@@ -260,7 +261,7 @@ func (k *link) retire() {
 	for _, l := range k.lanes {
 		for _, p := range l.batch {
 			if p.exchange.kind != guardedWrite {
-				p.finish(errReplaced)
+				p.fail(errReplaced)
 			}
 		}
 		if !l.isAwaited() {

@@ -41,17 +41,23 @@ func (k *link) watch() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	at := k.router.now()
-	isLate := at > k.watchAt.add(maxIdleSilence) && k.watchAt != never
+	late := time.Duration(at - min(k.watchAt, at))
 	k.watchAt = never
-	if isLate { // After a stop of the process, the timer fires before the lanes read what has arrived.
+	if late > maxIdleSilence { // The process has not run, so the lanes have not read what has arrived.
+		for _, l := range k.lanes {
+			l.quietFrom = min(max(l.quietFrom, l.heardAt()).add(late), at)
+		}
 		k.watchBy(at.add(poll), at)
 		return
 	}
 	for _, l := range k.lanes {
 		k.watchBy(l.watch(at), at)
+		for _, p := range l.batch {
+			k.watchBy(p.watch(at), at)
+		}
 	}
 	k.limitSilentOpenings()
-	k.endStandstill(at)
+	k.watchQueues(at)
 	k.dispatch(at)
 	if k.parcels > 0 { // The parcels in a queue have no lane that asks for the watchdog.
 		k.watchBy(at.add(maxSilence), at)
@@ -71,7 +77,7 @@ func (l *lane) watch(at instant) instant {
 	if !l.isBusy {
 		return at.add(poll)
 	}
-	since := max(l.begunAt, l.heardAt())
+	since := max(l.quietFrom, l.heardAt())
 	if due := since.add(l.patience); at < due && !l.isSilent {
 		return due
 	}
@@ -83,7 +89,7 @@ func (l *lane) watch(at instant) instant {
 	silence := time.Duration(at - since)
 	for _, p := range l.batch {
 		if silence >= p.exchange.timeout {
-			p.finish(errTimeout)
+			p.fail(errTimeout)
 		}
 	}
 	// While no connection answers, the server may only have paused. It may accept no new connection afterwards.
@@ -104,7 +110,7 @@ func (l *lane) fallSilent() {
 	for _, p := range l.batch {
 		if p.reportsSilence && !p.isOver {
 			p.reportsSilence = false
-			p.news <- nil
+			p.events <- firstIsSilent
 		}
 	}
 }
@@ -131,15 +137,16 @@ func (k *link) limitSilentOpenings() {
 	}
 }
 
-// endStandstill fails the parcels of a queue that does not move. Their callers may find another master.
-func (k *link) endStandstill(at instant) {
+// watchQueues fails the parcels of a queue that does not move. Their callers may find another master.
+func (k *link) watchQueues(at instant) {
 	connect, read := k.router.timeouts()
 	for kind := range kinds {
 		line := &k.lines[kind]
 		line.queue = slices.DeleteFunc(line.queue, func(p *parcel) bool {
 			if at >= max(p.postedAt, line.answeredAt).add(max(connect, read)) {
-				p.finish(errTimeout)
+				p.fail(errTimeout)
 			}
+			k.watchBy(p.watch(at), at)
 			return p.isOver
 		})
 	}

@@ -195,6 +195,25 @@ func TestAShortLeasePassesLongOnesThatWaitForAReplica(t *testing.T) {
 	})
 }
 
+func TestALateReleaseGoesOnAndIsSentOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{roundTrip: 900 * time.Millisecond}
+		locks := fakeLocks(t, s)
+		var endedAt time.Time
+		err := locks.Do(t.Context(), "k", func(context.Context, int64) error {
+			endedAt = time.Now()
+			return nil
+		})
+		if took := time.Since(endedAt); err != nil || took > maxReleaseWait+poll {
+			t.Error(took, err)
+		}
+		time.Sleep(5 * time.Second)
+		if releases, _ := s.count("LOCK.RELEASE"); releases != 1 || locks.Do(t.Context(), "k", sleepFor(0), WithWait(0)) != nil {
+			t.Error(releases, " releases, or the lock has stayed")
+		}
+	})
+}
+
 func TestUnusedConnectionsClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := fakeLocks(t, &fakeServer{roundTrip: time.Millisecond})

@@ -2,9 +2,8 @@ package redislock
 
 import (
 	"context"
+	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // kind says what a command does. Only commands of one kind travel together, so no kind waits behind another.
@@ -29,85 +28,80 @@ func (k kind) isUrgent() bool { return k <= release }
 
 func (k kind) isGuarded() bool { return k == guardedWrite || k == guardedRead }
 
-// isRepeated reports whether an exchange sends a copy after silence. An extender makes its own further tries.
+// isRepeated reports whether a journey sends a copy after silence. An extender makes its own further tries.
 func (k kind) isRepeated() bool { return k == release || k == withdrawal || k == acquisition }
 
 // parcel is one copy of an exchange's commands, from the queue of a link until their replies.
 type parcel struct {
 	exchange *exchange
-	cmds     []redis.Cmder // belong to the lane until the parcel is answered
-	isAsked  bool          // ASKING is the first of cmds
-	news     chan<- *parcel
+	commands [][]any
+	events   chan<- event
 	link     *link
+	end      event // says that the parcel is over
+	isAsked  bool  // ASKING must go ahead
 
 	// The mutex of the link guards these fields. They no longer change once the parcel is over.
-	reportsSilence bool  // the exchange wants to get nil as news, once
-	lane           *lane // nil while the parcel is not sent
+	isOver         bool
+	reportsSilence bool
+	dueAt          instant // when to report isOverdue, or never
+	lane           *lane   // nil while the parcel is not sent
+	position       int     // that of its first command in the batch
 	postedAt       instant
 	sentAt         instant
-	movedAtSend    instant // the field moved of its line
-	isOver         bool
-	err            error // why the replies do not count, or nil
-}
-
-func newParcel(x *exchange, commands [][]any, isAsked bool, news chan<- *parcel) *parcel {
-	p := &parcel{exchange: x, isAsked: isAsked, news: news, cmds: make([]redis.Cmder, 0, len(commands))}
-	if isAsked {
-		p.cmds = append(p.cmds, redis.NewCmd(context.Background(), "ASKING"))
-	}
-	for _, words := range commands {
-		if x.length != nil { // Each copy gets a length of its own.
-			words = append([]any(nil), words...)
-		}
-		p.cmds = append(p.cmds, redis.NewCmd(context.Background(), words...))
-	}
-	return p
-}
-
-// own returns the commands of the exchange.
-func (p *parcel) own() []redis.Cmder {
-	if p.isAsked {
-		return p.cmds[1:]
-	}
-	return p.cmds
-}
-
-// results may be called after the parcel has arrived as news.
-func (p *parcel) results() []result {
-	results := make([]result, len(p.own()))
-	for index, cmd := range p.own() {
-		if results[index].err = p.err; p.err == nil {
-			results[index].value, results[index].err = cmd.(*redis.Cmd).Result()
-		}
-	}
-	return results
+	movedAtSend    instant  // the field moved of its line
+	results        []result // one for each command, or only one for a failure of all
 }
 
 // board assigns the parcel to a lane that is about to write it. The caller has the mutex.
 func (p *parcel) board(l *lane, at instant) {
 	p.lane, p.sentAt, p.movedAtSend = l, at, p.line().moved
-	if length := p.exchange.length; length != nil { // The time in the queue must not lengthen the lease.
-		words := p.own()[0].Args()
-		words[lengthPosition(words)] = length()
+	if p.isAsked {
+		l.add([]any{"ASKING"})
+	}
+	p.position = len(l.cmds)
+	for _, words := range p.commands {
+		if length := p.exchange.length; length != nil { // The time in the queue must not lengthen the lease.
+			words = slices.Clone(words)
+			words[lengthPosition(words)] = length()
+		}
+		l.add(words)
 	}
 }
 
 func (p *parcel) line() *line { return &p.link.lines[p.exchange.kind] }
 
-// finish tells the exchange that the parcel is over, unless it knows that. The caller has the mutex.
-func (p *parcel) finish(err error) {
+// finish tells the journey that the parcel is over, unless it knows that. The caller has the mutex.
+func (p *parcel) finish(results []result) {
 	if !p.isOver {
-		p.isOver, p.err = true, err
+		p.isOver, p.results = true, results
 		p.link.parcels--
-		p.news <- p
+		p.events <- p.end
 	}
+}
+
+func (p *parcel) fail(err error) {
+	if !p.isOver {
+		p.finish([]result{{err: err}})
+	}
+}
+
+// watch reports that the parcel is overdue, and returns when to look again. The caller has the mutex.
+func (p *parcel) watch(at instant) instant {
+	if p.isOver {
+		return never
+	}
+	if at >= p.dueAt {
+		p.dueAt = never
+		p.events <- isOverdue
+	}
+	return p.dueAt
 }
 
 // withdraw makes sure that an unsent parcel stays so.
 func (p *parcel) withdraw() (isSent bool) {
 	p.link.mu.Lock()
 	defer p.link.mu.Unlock()
-	p.finish(context.Canceled)
+	p.fail(context.Canceled)
 	return p.lane != nil
 }
 
@@ -116,7 +110,7 @@ func (p *parcel) withdrawIfUnsent() (isWithdrawn bool) {
 	p.link.mu.Lock()
 	defer p.link.mu.Unlock()
 	if p.lane == nil {
-		p.finish(context.Canceled)
+		p.fail(context.Canceled)
 	}
 	return p.lane == nil
 }

@@ -51,7 +51,7 @@ func (r *request) awaitProbe(ctx context.Context, grant lockReply) (hasWaited bo
 	r.client.firstProbe.CompareAndSwap(0, int64(r.now()))
 	connected := instant(r.client.firstProbe.Load()).add(connectTimeout)
 	r.patientUntil = max(r.patientUntil, connected)
-	if err := awaitPatiently(ctx, r, p.ended, nil, new(struct{})); err == errSilent {
+	if _, err := awaitPatiently(ctx, r, p.ended, nil); err == errSilent {
 		return true, fmt.Errorf("%w: %w", errUnchecked, errTimeout)
 	} else if err != nil {
 		return true, err

@@ -56,6 +56,11 @@ type turn struct {
 	hasEnded bool
 }
 
+// alreadyBegun serves the turns that need not wait.
+var alreadyBegun = make(chan struct{})
+
+func init() { close(alreadyBegun) }
+
 // join returns a turn, which the caller must end.
 func (qs *queues) join(name queueName, width int, rank instant, patience time.Duration) *turn {
 	qs.mu.Lock()
@@ -68,7 +73,12 @@ func (qs *queues) join(name queueName, width int, rank instant, patience time.Du
 		q = &queue{all: qs, name: name, width: width}
 		qs.byName[name] = q
 	}
-	t := &turn{queue: q, rank: rank, patience: patience, begun: make(chan struct{})}
+	t := &turn{queue: q, rank: rank, patience: patience, begun: alreadyBegun}
+	if len(q.waiting) == 0 && q.running < q.width && q.failures < maxFailures {
+		q.running++
+		return t
+	}
+	t.begun = make(chan struct{})
 	position := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].rank > rank })
 	q.waiting = slices.Insert(q.waiting, position, t)
 	q.advance()
