@@ -170,6 +170,19 @@ func TestAFailureOfTheClientLeadsToAnotherProbe(t *testing.T) {
 	}
 }
 
+func TestAClientThatKeepsFailingDoesNotKeepTheLockFromOthers(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	fail := func(context.Context, redis.Cmder, redis.ProcessHook) error { return io.EOF }
+	locks := closing(t, redislock.New(s.Client, longLease))
+	s.AddHook(commandHook{name: "lock.fence", send: fail})
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	expectKind(t, locks.Do(ctx, "key", nothing), redislock.ErrUnavailable, io.EOF)
+	check(t, ctx.Err())
+	s.awaitNoKeys(t)
+}
+
 func TestTheProbeNeedsOnlyThePermissionsOfAHolder(t *testing.T) {
 	t.Parallel()
 	s, decoy := startServer(t), startServer(t)
