@@ -185,9 +185,9 @@ def test_own_release_is_no_loss_of_an_update(scene: Scene) -> None:
     proxy = scene.setup.reroute()
     has_come, may_pass = hold_back_commits(proxy)
     crowd = start(scene)
-    scene.settle()
     call = update(crowd)
     assert has_come.wait(PATIENCE_S)
+    scene.settle()  # A package may subscribe only for a hold that lasts.
     owner = scene.hold()["owner"]
     proxy.slow_after, proxy.delay_s = COMMIT, PATIENCE_S
     may_pass.set()
