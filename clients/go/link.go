@@ -133,6 +133,9 @@ func (n *line) room() int {
 
 // batchSize returns how many parcels of the line a lane takes now.
 func (k *link) batchSize(n *line) int {
+	if isScarce := len(k.lanes) == 1 && k.paidUntil > k.openedAt; isScarce { // The next lane would come late.
+		return max(n.batchSize, maxAlone)
+	}
 	if k.parcels <= maxAlone {
 		return 1
 	}

@@ -72,6 +72,9 @@ func (l *lane) watch(at instant) instant {
 			return due
 		}
 		k.wake(l, leave)
+		if len(k.idle) == 0 && k.parcels == 0 {
+			k.router.recordRest()
+		}
 		return never
 	}
 	if !l.isBusy {

@@ -127,9 +127,6 @@ func (p *parcel) progress() (moved instant, hasReplied bool) {
 	hasReplied = moved > p.postedAt
 	if p.lane != nil { // Later commands say nothing about its own connection.
 		moved = p.movedAtSend
-		if heardAt := p.lane.heardAt(); heardAt > p.sentAt && !p.isOver {
-			moved, hasReplied = heardAt, true
-		}
 	}
 	if moved <= p.postedAt {
 		moved = 0

@@ -15,7 +15,7 @@ import (
 //     firstRequest. Otherwise it is fastestOpening plus waitGrace, counted from the request or from endOfIdleCheck,
 //     whichever is later.
 //
-// firstRequest is written at most once. nextRequest moves only after lastReply has caught up with it. So new callers in
+// Only a rest resets firstRequest. nextRequest moves only after lastReply has caught up with it. So new callers in
 // an outage restart neither the connect timeout nor the idle check. No mutex orders these writes, so the values are
 // estimates. No deadline of a lease is computed from them.
 
@@ -56,7 +56,14 @@ func (ro *router) timeoutOf(kind kind) time.Duration {
 	return read
 }
 
+// recordRest gives the next opening a whole connect timeout. A rare job must not fail because its lane was closed.
+func (ro *router) recordRest() {
+	ro.firstRequest.Store(0)
+	ro.isRested.Store(true)
+}
+
 func (ro *router) recordOpening(took time.Duration) {
+	ro.isRested.Store(false)
 	if fastest := ro.fastestOpening.Load(); fastest == 0 || int64(took) < fastest {
 		ro.fastestOpening.Store(max(int64(took), 1))
 	}
@@ -74,7 +81,7 @@ func (ro *router) patienceOfOpening(ofCommand time.Duration) time.Duration {
 // timeToConnect returns how long a request may take even if its wait is shorter. Until the first reply, all requests
 // share one DialTimeout. Later, only the fastest opening counts, because a pause of the server can stretch any other.
 func (ro *router) timeToConnect() time.Duration {
-	if ro.reached() {
+	if ro.reached() && !ro.isRested.Load() {
 		return time.Duration(ro.fastestOpening.Load()) + waitGrace
 	}
 	timeout, _ := ro.timeouts()
