@@ -89,6 +89,11 @@ func (ro *router) addLink(name linkName, client *redis.Client) *link {
 func (ro *router) retireLinks(address string) {
 	ro.linking.Lock()
 	defer ro.linking.Unlock()
+	ro.retireLinksOf(address)
+}
+
+// retireLinksOf expects the caller to have the mutex linking.
+func (ro *router) retireLinksOf(address string) {
 	for name, k := range ro.links {
 		if k.options.Addr == address || k.options.Addr == failoverAddress {
 			k.retire()
