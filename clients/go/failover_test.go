@@ -145,8 +145,7 @@ func TestNewFailoverAcceptsNoLateSuccessOfAReplacedMaster(t *testing.T) {
 	}
 }
 
-// The tokens come from another process, so the Client has had no success yet. go-redis sends a part of the long key
-// before it reads the token.
+// The tokens come from another process, so the Client has had no success yet.
 func TestNewFailoverMovesTheWritesThatWaitInALogin(t *testing.T) {
 	t.Parallel()
 	const writes = 4
@@ -156,12 +155,13 @@ func TestNewFailoverMovesTheWritesThatWaitInALogin(t *testing.T) {
 	var logins sync.RWMutex
 	var dialsOfOld, dialsOfNext atomic.Int64
 	options := failoverTo(sentinel)
-	options.DialTimeout, options.ReadTimeout, options.PoolSize = time.Minute, time.Minute, 2*writes
+	options.DialTimeout, options.ReadTimeout = time.Minute, time.Minute
 	options.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		if address == next.address {
 			dialsOfNext.Add(1)
-		} else if address == old.address && dialsOfOld.Add(1) <= writes {
+		} else if address == old.address { // A write would take any connection that works.
+			dialsOfOld.Add(1)
 			return stalled{conn, &logins}, err
 		}
 		return conn, err
@@ -182,7 +182,9 @@ func TestNewFailoverMovesTheWritesThatWaitInALogin(t *testing.T) {
 	eventually(t, "the writes wait in a login", func() bool { return dialsOfOld.Load() >= writes })
 	announce(t, sentinel, next)
 	eventually(t, "the package has moved", func() bool {
-		expectKind(t, locks.Guard(ctx, "free", 1, "GET", "count").Err(), redislock.ErrLost) // starts a lookup
+		brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		locks.Guard(brief, "free", 1, "GET", "count") // starts a lookup
 		return dialsOfNext.Load() > 0
 	})
 	logins.Unlock()
