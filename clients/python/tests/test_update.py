@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager, closing, suppress
@@ -258,7 +259,6 @@ def test_an_interrupted_request_leaves_no_reply_to_a_later_call(run: Run) -> Non
             raise Stop
         signal.signal(signal.SIGUSR1, stop)
         locks.update("k", [], lambda _: [("SET", "n", 1)])
-        client.config_set("maxclients", 1)  # The package must use the same connection again.
         client.client_pause(400)
         threading.Timer(0.2, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
         try:
@@ -269,6 +269,30 @@ def test_an_interrupted_request_leaves_no_reply_to_a_later_call(run: Run) -> Non
         """)
     program.read("stopped")
     program.read("read [2]")
+
+
+def test_an_interruption_that_drops_a_part_of_the_replies(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A signal handler can raise just after `recv`. The rest of a long reply then looks like many replies."""
+    server.call("RPUSH", "list", *["item"] * 1000)
+    receive = socket.socket.recv
+
+    def interrupt(self: socket.socket, size: int, flags: int = 0) -> bytes:
+        start = receive(self, size, socket.MSG_PEEK).find(b"$4\r\nitem")
+        if start < 0:
+            return receive(self, size, flags)
+        monkeypatch.setattr(socket.socket, "recv", receive)
+        receive(self, start)
+        raise KeyboardInterrupt
+
+    with closing(Locks(redis.Redis(HOST, server.port), ttl=LONG)) as locks:
+        locks.update("k", READS, increment)
+        monkeypatch.setattr(socket.socket, "recv", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            locks.update("k", [("LRANGE", "list", 0, -1)], increment)
+        server.call("LOCK.ACQUIRE", "taken", "other", 600_000)
+        with pytest.raises(LockTaken):
+            locks.acquire("taken", wait=0)
+    assert not server.call("EXISTS", "k")
 
 
 @pytest.mark.parametrize(

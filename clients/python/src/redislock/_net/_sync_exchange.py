@@ -71,7 +71,11 @@ class SyncExchange:
         raise self._connector.silence()
 
     def _send_with_reads(self, connection: Connection, call: Call) -> Any:
-        """Works like `send`, and raises unless each read has got a reply too."""
+        """Works like `send`, and raises unless each read has got a reply too.
+
+        The exception of a signal handler closes the connection. It can drop bytes that have just arrived, and the rest
+        of a long reply would then pass for the replies to later calls.
+        """
         dispose = self._pool.close
         try:
             words = call.begin(self._address)
@@ -82,11 +86,10 @@ class SyncExchange:
                 self._connector.send(connection.raw, words, *call.reads)
                 connection.owed = 1 + len(call.reads)
                 while connection.owed:
-                    dispose = self._pool.set_aside
                     if not self._await_reply(connection, call):
                         self._health.record_failure(connection, call, is_silent=True)
+                        dispose = self._pool.set_aside
                         break
-                    dispose = self._pool.close
                     outcomes.append(read_outcome(connection))
                     connection.owed -= 1
                     self._pool.record_reply(connection, call)
