@@ -82,7 +82,8 @@ def test_update_takes_two_round_trips(scene: Scene) -> None:
         proxy.is_hurried.set()
         crowd.finish()
         crowd.pause(0.5)
-        assert call.outcome == "ok" and "ran" in call.times
+        assert call.outcome == "ok"
+        assert "ran" in call.times
         assert count(scene) == before + 1
         return names(scene) == ["ACQUIRE", "GUARD", "COMMIT"]
 
@@ -128,13 +129,16 @@ def test_endings_of_an_update(scene: Scene) -> None:
     crowd = start(scene)
     for writes, outcome, total in [("none", "ok", 0), ("raise", "error", 0), ("halt", "halted 2", 1)]:
         call = run(crowd, writes=writes)
-        assert call.outcome.startswith(outcome) and "done" in call.times and "ran" not in call.times
+        assert call.outcome.startswith(outcome)
+        assert "done" in call.times
+        assert "ran" not in call.times
         assert count(scene) == total
         scene.expect_free()
 
     scene.server.call("RPUSH", "{k}list", "a")
     call = run(crowd, update="{k}list")
-    assert "WRONGTYPE" in call.outcome and "held" not in call.times
+    assert "WRONGTYPE" in call.outcome
+    assert "held" not in call.times
     scene.expect_free()
 
     assert run(crowd, at_least=LONG).outcome == "ok"
@@ -148,7 +152,8 @@ def test_update_that_gives_up_its_wait(scene: Scene) -> None:
     scene.take()
     for outcome, options in {"taken": {"wait": 300}, "cancelled": {"cancel": 300}}.items():
         call = run(crowd, **options)
-        assert call.outcome.startswith(outcome) and "held" not in call.times
+        assert call.outcome.startswith(outcome)
+        assert "held" not in call.times
         eventually("the caller leaves the queue", lambda: not scene.queue())
     scene.free()
     assert not scene.server.call("EXISTS", "k", COUNT)
