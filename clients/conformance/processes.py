@@ -79,8 +79,8 @@ job ends the work, and leaves it as an exception would.
 
 With one of these options, the call uses `update`. Its function prints `held 0`, sleeps for `work=`, and prints `done`.
 
-    update=KEY                  Reads `GET KEY`, and writes `SET KEY N+1`. N is the value, or 0. Prints `ran` if `update`
-                                  returns replies.
+    update=KEY                  Reads `GET KEY`, and writes `SET KEY N+1`. N is the value, or 0. Prints `ran` if
+                                  `update` returns replies.
     writes=none, raise or halt  With `update=`: the function returns no writes; raises an error of its own; or returns
                                   the `SET`, then `HINCRBY KEY f 1`, which fails, and then `DEL KEY`.
     claim_in_update=USER        Reads as `claim=` does. Commits the `HEXISTS` if it has found the user, and otherwise

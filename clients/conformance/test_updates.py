@@ -2,6 +2,7 @@
 
 import signal
 import threading
+from typing import Any
 
 import pytest
 from crowd import Call, Crowd
@@ -34,7 +35,7 @@ def start(scene: Scene) -> Crowd:
     return crowd
 
 
-def run(crowd: Crowd, **options: object) -> Call:
+def run(crowd: Crowd, **options: Any) -> Call:
     call = update(crowd, **options)
     crowd.expect("result", call)
     return call
