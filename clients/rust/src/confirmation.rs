@@ -16,16 +16,26 @@ const INFO_PAUSE: Duration = Duration::from_secs(3);
 
 pub(crate) struct Confirmation {
     is_on: AtomicBool,
+    /// Without an answer, neither this nor `is_on` is true.
+    is_off: AtomicBool,
     due: Mutex<BootTime>,
 }
 
 impl Confirmation {
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { is_on: false.into(), due: Mutex::new(BootTime::now()) })
+        Arc::new(Self {
+            is_on: false.into(),
+            is_off: false.into(),
+            due: Mutex::new(BootTime::now()),
+        })
     }
 
     pub fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed)
+    }
+
+    pub fn is_off(&self) -> bool {
+        self.is_off.load(Ordering::Relaxed)
     }
 
     /// Call this only when commands meet on the connection. A single caller gains nothing from the
@@ -48,6 +58,7 @@ impl Confirmation {
                     _ => false,
                 });
                 self.is_on.store(is_on, Ordering::Relaxed);
+                self.is_off.store(!is_on, Ordering::Relaxed);
                 MAX_INFO_AGE
             }
             Err(error) => match error.code() {
