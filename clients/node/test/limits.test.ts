@@ -183,6 +183,17 @@ for (const wait of [0, 200]) {
   });
 }
 
+scene('a request does not overtake one for its key that awaits an opening', async (network) => {
+  await network.outcome(100);
+  network.open = () => sleep(500);
+  for (let index = 0; index < 8; index++) network.start(1, `free${index}`);
+  network.start(1, 'taken', { name: 'earlier', wait: 2000 });
+  await pass(100);
+  network.start(1, 'taken', { name: 'later', wait: 2000 });
+  await pass(1000);
+  assert.match(String(network.sent.find((command) => command.includes('taken'))), /earlier/);
+});
+
 scene('an overdue caller awaits no further turn of a busy event loop', async (network) => {
   await network.outcome(100);
   network.beforeReply = () => new Promise(ignore);
