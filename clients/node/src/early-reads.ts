@@ -17,11 +17,12 @@ class Try implements Followers {
 
   constructor(private readonly request: Request, private readonly reads: Prepared[]) {}
 
-  sendOn(connection: Connection): void {
+  sendOn(connection: Connection, mayWait: boolean): void {
     const { keys, owner } = this.request;
-    const replies = this.reads.map(({ words, wantsBuffers }) => {
+    const replies = this.reads.map(({ words, wantsBuffers }, index) => {
       const command: Command = ['LOCK.GUARD', keys[0], 'OWNER', owner.name, ...words];
-      return connection.use((transport) => transport.send(command, true, wantsBuffers));
+      const isLast = index === this.reads.length - 1;
+      return connection.use((transport) => transport.send(command, mayWait || !isLast, wantsBuffers));
     });
     this.replies = Promise.all(replies).catch(() => undefined);
   }

@@ -381,4 +381,30 @@ suite('shared writes', {
     await eventually('the program holds its locks', () => program.output.includes('held'));
     await eventually('the locks are free', async () => (await server.redis.exists(...'abcd')) === 0);
   },
+
+  async 'requests leave in the turn from which their silence counts'(scene) {
+    const { server } = await scene.simple();
+    const program = scene.withLocks({ port: server.port }, `
+      await locks.acquire('first');
+      await new Promise((resolve) => setTimeout(resolve));
+      setImmediate(() => {
+        setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${LONG}));
+        for (const key of 'bcd') void locks.acquire(key);
+      });
+      void locks.acquire('a');
+      console.log('asks');`);
+    await eventually('the program asks', () => program.output.includes('asks'));
+    await eventually('the server has all requests', async () => (await server.redis.exists(...'abcd')) === 4);
+  },
+
+  async 'a lone update does not wait for code that blocks'(scene) {
+    const { server } = await scene.simple();
+    const program = scene.withLocks({ port: server.port }, `
+      await locks.acquire('first');
+      void locks.update('k', [['GET', 'a'], ['GET', 'b']], () => []);
+      console.log('asks');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${LONG});`);
+    await eventually('the program asks', () => program.output.includes('asks'));
+    await eventually('both reads have run', async () => /lock.guard:calls=2,/.test(await server.redis.info('commandstats')));
+  },
 }, ['ioredis']);
