@@ -25,11 +25,15 @@ export interface Holder {
   onStale(): void;
 }
 
+class EndedHold {
+  constructor(readonly token: number, readonly keys: Holder['keys']) {}
+}
+
 /** Finds the hold that a caller names by a key and a token. Two keys can have the same token. */
 export class Holders {
   private readonly byToken = new IndexedRoster<number, Holder>(({ token }) => token);
   /** A ring. */
-  private readonly ended: Pick<Holder, 'token' | 'keys'>[] = [];
+  private readonly ended: EndedHold[] = [];
   private endedCount = 0;
   /** The lines of the tokens that no holder has, while they are not empty. */
   readonly otherLines = new Map<string, Line>();
@@ -40,7 +44,7 @@ export class Holders {
 
   delete({ token, keys }: Holder, place: Place<Holder>): void {
     this.byToken.delete(place);
-    this.ended[this.endedCount++ % MAX_ENDED_HOLDS] = { token, keys };
+    this.ended[this.endedCount++ % MAX_ENDED_HOLDS] = new EndedHold(token, keys);
   }
 
   find(key: string, token: number): Holder | undefined {

@@ -20,17 +20,18 @@ export function uniqueName(name: string): string {
 }
 
 /** The name that a lock and its nested locks share. */
-export interface Owner {
-  readonly name: string;
+export class Owner {
   /**
    * The keys for which the server may still know this owner. A second request would share or inherit that state. The
    * first nested request makes the set.
    */
-  keys: Set<string> | undefined;
+  keys: Set<string> | undefined = undefined;
   /** Whether a write is unconfirmed or halted, and no guard or commit has worked since. */
-  isUnsettled: boolean;
+  isUnsettled = false;
   /** The writes that were sent, and have no outcome yet. */
-  writes: number;
+  writes = 0;
+
+  constructor(readonly name: string) {}
 }
 
 /** Reserves the keys with the owner of the enclosing lock if possible, and otherwise returns a new owner. */
@@ -42,5 +43,5 @@ export function ownerFor(keys: readonly string[], name: string, enclosing?: { ow
       return enclosing.owner;
     }
   }
-  return { name: uniqueName(name), keys: undefined, isUnsettled: false, writes: 0 };
+  return new Owner(uniqueName(name));
 }
