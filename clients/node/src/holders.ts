@@ -25,6 +25,7 @@ export interface Holder {
   onStale(): void;
 }
 
+/** It is a class for the same reason as `Trip`. */
 class EndedHold {
   constructor(readonly token: number, readonly keys: Holder['keys']) {}
 }

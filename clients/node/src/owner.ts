@@ -19,7 +19,7 @@ export function uniqueName(name: string): string {
   return `${host}${name.slice(0, 100)}:${random}`;
 }
 
-/** The name that a lock and its nested locks share. */
+/** The name that a lock and its nested locks share. It is a class for the same reason as `Trip`. */
 export class Owner {
   /**
    * The keys for which the server may still know this owner. A second request would share or inherit that state. The
