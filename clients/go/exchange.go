@@ -32,6 +32,7 @@ type exchange struct {
 	request   *request      // decides how long a LOCK.ACQUIRE is awaited; otherwise nil
 	blocker   *blocker      // carries the command in place of a lane, or is nil
 	dueAt     instant       // when the caller of a release stops waiting, or never
+	sendBy    instant       // when the command fails if it is not sent yet, or never
 	length    func() int64  // returns the milliseconds of a LOCK.EXTEND when it is sent; otherwise nil
 
 	// These fields describe the way, once the hooks have passed the command on.
@@ -49,7 +50,9 @@ type exchange struct {
 }
 
 func (ro *router) newExchange(ctx context.Context, kind kind) *exchange {
-	return &exchange{router: ro, ctx: ctx, kind: kind, dueAt: never, patience: maxSilence, timeout: ro.timeoutOf(kind)}
+	return &exchange{
+		router: ro, ctx: ctx, kind: kind, dueAt: never, sendBy: never, patience: maxSilence, timeout: ro.timeoutOf(kind),
+	}
 }
 
 // send returns the result of the command.

@@ -191,6 +191,9 @@ func (l *lane) carry(line *line) {
 	} else { // go-redis has found the connection closed.
 		l.putBack()
 	}
+	if l.socket.isClosed.Load() || l.isOutdated {
+		k.isTurnOfOldest = l.batch[0].exchange.kind.isUrgent()
+	}
 	isCrowd := len(l.batch) > 1
 	l.unload()
 	if isCrowd { // These callers post their next parcels soon.
@@ -219,7 +222,7 @@ func (l *lane) load(line *line, at instant) {
 		clear(line.queue[:taken])
 		line.queue = line.queue[taken:]
 	}
-	l.line = line
+	l.line, l.link.isTurnOfOldest = line, false
 	line.lanes++
 	l.begin(at, patience)
 }

@@ -52,6 +52,8 @@ type link struct {
 	openedAt  instant // when the last opening began
 	heardAt   instant // when a lane last got its replies
 	isRetired bool
+	// An urgent batch has just cost a lane. Such batches would otherwise use up all openings, as long as they fail.
+	isTurnOfOldest bool
 
 	watchdog *time.Timer
 	watchAt  instant // when the watchdog fires, or never
@@ -104,7 +106,7 @@ func (k *link) next() (chosen *line) {
 		line := &k.lines[kind]
 		switch {
 		case !line.isReady():
-		case kind.isUrgent():
+		case kind.isUrgent() && !k.isTurnOfOldest:
 			return line
 		case chosen == nil || line.queue[0].postedAt < chosen.queue[0].postedAt:
 			chosen = line

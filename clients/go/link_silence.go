@@ -146,7 +146,7 @@ func (k *link) watchQueues(at instant) {
 	for kind := range kinds {
 		line := &k.lines[kind]
 		line.queue = slices.DeleteFunc(line.queue, func(p *parcel) bool {
-			if at >= max(p.postedAt, line.answeredAt).add(max(connect, read)) {
+			if at >= min(max(p.postedAt, line.answeredAt).add(max(connect, read)), p.exchange.sendBy) {
 				p.fail(errTimeout)
 			}
 			k.watchBy(p.watch(at), at)

@@ -226,3 +226,46 @@ func TestUnusedConnectionsClose(t *testing.T) {
 		lockAll(t, locks, 1, 1, WithWait(0))
 	})
 }
+
+// go-redis closes a connection after READONLY, and the pace of openings is no faster than that of failing extensions.
+func TestFailingExtensionsLeaveConnectionsToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isRefusing atomic.Bool
+		locks := fakeLocks(t, &fakeServer{before: func(words []string) error {
+			if words[0] == "LOCK.EXTEND" && isRefusing.Load() {
+				return memoryRefusal("READONLY no extensions")
+			}
+			return nil
+		}})
+		for number := range 40 {
+			go locks.Do(t.Context(), fmt.Sprint("held", number), sleepFor(time.Minute))
+		}
+		isRefusing.Store(true)
+		time.Sleep(20 * time.Second)
+		for range 5 {
+			begun := time.Now()
+			if err := locks.Do(t.Context(), "k", sleepFor(0)); err != nil || time.Since(begun) > 1500*time.Millisecond {
+				t.Error(time.Since(begun), err)
+			}
+			time.Sleep(300 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestNoRepeatWaitsForAConnectionBeyondItsTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		begun := time.Now()
+		s := &fakeServer{before: func([]string) error { return memoryRefusal("READONLY no writes") }}
+		s.dial = func() error {
+			if time.Since(begun) > maxRepeatTime-2*time.Second {
+				time.Sleep(4 * time.Second)
+			}
+			return nil
+		}
+		_, err := fakeLocks(t, s).Commit(t.Context(), "k", 1, [][]any{{"INCR", "count"}})
+		if took := time.Since(begun); code(err) != "READONLY" || took > maxRepeatTime+2*poll {
+			t.Error(took, err)
+		}
+	})
+}

@@ -15,10 +15,10 @@ type probes struct {
 	next     instant
 }
 
-func (p *probes) recordSuccess(master string) {
+func (p *probes) recordSuccess(master string, at instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.servedAt[master] = now()
+	p.servedAt[master] = at
 }
 
 func (p *probes) hasSuccess() bool {
@@ -28,15 +28,15 @@ func (p *probes) hasSuccess() bool {
 }
 
 // admit reports whether a command that has failed may try again now. All may, as soon as their master works.
-func (p *probes) admit(master string, failedAt instant) bool {
+func (p *probes) admit(master string, failedAt, at instant) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.servedAt[master] > failedAt {
 		return true
 	}
-	if now() < p.next {
+	if at < p.next {
 		return false
 	}
-	p.next = now().add(probePause)
+	p.next = at.add(probePause)
 	return true
 }
