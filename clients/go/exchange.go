@@ -2,10 +2,10 @@ package redislock
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -14,19 +14,17 @@ import (
 // errTimeout is what go-redis would return after ReadTimeout.
 var errTimeout = &net.OpError{Op: "read", Net: "tcp", Err: os.ErrDeadlineExceeded}
 
-// errLeftBehind is the result of a follower that was not sent to the server whose reply counts.
-var errLeftBehind = errors.New("redislock: the command was not sent behind its request")
-
 // exchange takes one command through the user's hooks to its master, and brings the reply back. It runs in the
 // goroutine of its caller.
 //
-// A command can have followers, which go behind it in the same write. The hooks see each follower as a command of its
-// own. Its hooks run inside those of the command ahead, because nothing is sent until all have passed.
+// A request can have followers, which go behind it in the same write. They pass no hooks here, because a hook that
+// limits the commands under way would wait for itself. The hooks see them later: see [prefetch].
 type exchange struct {
 	router    *router
 	ctx       context.Context
 	kind      kind
 	followers [][]any
+	prefetch  *prefetch     // can stand in for the server, or is nil
 	patience  time.Duration // how long its connection may be silent before other commands avoid it
 	timeout   time.Duration // how long its connection may be silent before the command fails
 	request   *request      // decides how long a LOCK.ACQUIRE is awaited; otherwise nil
@@ -39,10 +37,9 @@ type exchange struct {
 	key      string
 	link     *link
 	afterAll context.Context // the command's context after the hooks
-	results  []result        // those of the command and its followers, before the hooks
+	results  []result        // those of the command and the followers that were sent, before the hooks
 
 	// These fields are the outcome.
-	followed      []result // the results of the followers after the hooks, or nil unless all were sent
 	sends         int      // how many copies of the command a server may have got, except those that it has redirected
 	overdue       *journey // that of a release whose caller has stopped waiting, or nil
 	hasMetSilence bool
@@ -60,14 +57,10 @@ func (x *exchange) send(words []any) result {
 	if server, isInMemory := x.router.redis.(*memoryServer); isInMemory {
 		return x.sendInMemory(server, words)
 	}
-	if len(x.followers) > 0 {
-		x.followed = make([]result, len(x.followers))
+	if x.router.clusterHooks == nil {
+		return x.passNode(x.ctx, words)
 	}
-	outcome := x.pass(words, nil)
-	if len(x.results) <= len(x.followers) {
-		x.followed = nil
-	}
-	return outcome
+	return x.runHooks(x.ctx, x.router.clusterHooks(), words, x.passNode)
 }
 
 // sendInMemory leaves the followers out, because there is no round trip to save.
@@ -85,31 +78,12 @@ func (x *exchange) sendInMemory(server *memoryServer, words []any) result {
 	return result{cmd.Val(), err}
 }
 
-// pass takes the command or a follower through the hooks of a cluster client, if there is one. ahead has the commands
-// that have passed all hooks.
-func (x *exchange) pass(words []any, ahead [][]any) result {
-	if x.router.clusterHooks == nil {
-		return x.passNode(x.ctx, words, ahead)
+// passNode takes the command through the hooks of the master's client.
+func (x *exchange) passNode(ctx context.Context, words []any) result {
+	if err := x.findLink(words); err != nil {
+		return result{err: err}
 	}
-	return x.runHooks(x.ctx, x.router.clusterHooks(), words, func(ctx context.Context, words []any) result {
-		return x.passNode(ctx, words, ahead)
-	})
-}
-
-// passNode takes the command or a follower through the hooks of the master's client.
-func (x *exchange) passNode(ctx context.Context, words []any, ahead [][]any) result {
-	isFollower := len(ahead) > 0
-	if !isFollower {
-		if err := x.findLink(words); err != nil {
-			return result{err: err}
-		}
-	}
-	return x.runHooks(ctx, x.link.hooks, words, func(ctx context.Context, words []any) result {
-		if !isFollower { // A hook can pass the command on again.
-			x.afterAll, x.results = ctx, nil
-		}
-		return x.gather(words, ahead)
-	})
+	return x.runHooks(ctx, x.link.hooks, words, x.passOn)
 }
 
 func (x *exchange) runHooks(
@@ -123,24 +97,22 @@ func (x *exchange) runHooks(
 	return outcome
 }
 
-// gather gets the command or a follower after the hooks. It adds the next follower, or else delivers all.
-func (x *exchange) gather(words []any, ahead [][]any) result {
+// passOn gets the command after the hooks, which can pass it on again.
+func (x *exchange) passOn(ctx context.Context, words []any) result {
+	x.afterAll = ctx
 	words, err := freeze(words)
 	if err != nil {
 		return result{err: err}
 	}
-	index := len(ahead)
-	commands := append(ahead, words)
-	if x.results == nil && index < len(x.followers) {
-		x.followed[index] = x.pass(append([]any(nil), x.followers[index]...), commands)
+	if x.prefetch != nil && slices.Equal(words, x.prefetch.words) {
+		return x.prefetch.result
 	}
-	if x.results == nil { // This is the last command, or a hook has held the next one back.
-		x.results = x.deliver(commands)
+	commands := [][]any{words}
+	if len(x.followers) > 0 && x.followers[0][1] == words[1] { // Otherwise, a hook has changed the key.
+		commands = append(commands, x.followers...)
 	}
-	if index >= len(x.results) {
-		return result{err: errLeftBehind}
-	}
-	return x.results[index]
+	x.results = x.deliver(commands)
+	return x.results[0]
 }
 
 // findLink chooses the master by the key as the hooks of a cluster client have left it.
@@ -177,6 +149,9 @@ func (x *exchange) awaitMasters() error {
 func (x *exchange) deliver(commands [][]any) []result {
 	if err := x.context().Err(); err != nil {
 		return []result{{err: err}}
+	}
+	if x.kind.keepsLock() && x.link.isOrphan() {
+		return []result{{err: redis.ErrClosed}}
 	}
 	if x.blocker != nil { // After a redirection, the waiter sends an ordinary request.
 		x.sends++

@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"time"
@@ -148,7 +149,7 @@ func (l *lane) rest() {
 // counted as called.
 func (l *lane) letCallersJoin() {
 	k := l.link
-	if k.parcels > maxAlone {
+	if k.hasCrowd() {
 		k.mu.Unlock()
 		runtime.Gosched()
 		k.mu.Lock()
@@ -186,7 +187,8 @@ func (l *lane) carry(line *line) {
 	}
 	k.mu.Lock()
 
-	if l.socket.hasWritten.Load() {
+	// go-redis also writes by itself, when it logs in again with new credentials.
+	if l.socket.hasWritten.Load() && !errors.Is(l.cmds[0].Err(), errNoReplacement) {
 		l.handOut()
 	} else { // go-redis has found the connection closed.
 		l.putBack()

@@ -12,6 +12,8 @@ import (
 const (
 	// maxAlone is how many commands may be under way before they travel together. So few need not wait for each other.
 	maxAlone = 8
+	// crowdTime is how long they still do so afterwards.
+	crowdTime = 10 * time.Millisecond
 	// maxBatch is how many commands travel together at most.
 	maxBatch = 128
 	// maxBatchTime is how long the replies of a batch should take at most, from the first to the last.
@@ -38,6 +40,7 @@ type link struct {
 	router         *router
 	options        *redis.Options    // for the client of each lane
 	hooks          redis.ProcessHook // takes an errand through the user's hooks
+	parent         *parent           // nil unless the user owns the client
 	obeysDeadlines bool              // the user's client has ContextTimeoutEnabled
 	life           context.Context   // ends the lanes, a moment after the master has been replaced
 	end            context.CancelFunc
@@ -51,6 +54,8 @@ type link struct {
 	paidUntil instant // Each opening moves this on by backOff.
 	openedAt  instant // when the last opening began
 	heardAt   instant // when a lane last got its replies
+	postedAt  instant // that of the last parcel
+	crowdedAt instant // when more than maxAlone parcels were last under way
 	isRetired bool
 	// An urgent batch has just cost a lane. Such batches would otherwise use up all openings, as long as they fail.
 	isTurnOfOldest bool
@@ -89,7 +94,10 @@ func (k *link) post(p *parcel) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p.link, p.postedAt = k, at
-	k.parcels++
+	if k.parcels++; k.parcels > maxAlone {
+		k.crowdedAt = at
+	}
+	k.postedAt = at
 	if k.isRetired {
 		p.fail(errReplaced)
 		return
@@ -138,10 +146,15 @@ func (k *link) batchSize(n *line) int {
 	if isScarce := len(k.lanes) == 1 && k.paidUntil > k.openedAt; isScarce { // The next lane would come late.
 		return max(n.batchSize, maxAlone)
 	}
-	if k.parcels <= maxAlone {
+	if !k.hasCrowd() {
 		return 1
 	}
 	return n.batchSize
+}
+
+// hasCrowd reports whether commands should travel together. The callers of a batch have no parcels just after it.
+func (k *link) hasCrowd() bool {
+	return k.parcels > maxAlone || k.postedAt < k.crowdedAt.add(crowdTime)
 }
 
 // resize chooses the next batch size from the times of the last batch. If the server withholds each reply, or is slow,
@@ -276,6 +289,9 @@ func (k *link) retire() {
 	last, cancel := context.WithTimeout(k.router.open, lastReplyTime)
 	context.AfterFunc(last, func() {
 		cancel()
+		if k.router.open.Err() == nil { // After a stop of the process, the lanes have not read what has arrived.
+			time.Sleep(poll)
+		}
 		k.end()
 	})
 }

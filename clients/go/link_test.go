@@ -269,3 +269,20 @@ func TestNoRepeatWaitsForAConnectionBeyondItsTime(t *testing.T) {
 		}
 	})
 }
+
+func TestARefusalAtTheEndOfAReplacedMastersTimeCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var locks *Client
+		var tries atomic.Int64
+		locks = fakeLocks(t, &fakeServer{before: func([]string) error {
+			if tries.Add(1) == 1 {
+				locks.router.retireLinks("127.0.0.1:1")
+				time.Sleep(lastReplyTime + time.Millisecond)
+			}
+			return memoryRefusal("STALE the lock is lost")
+		}})
+		if _, err := locks.Commit(t.Context(), "k", 1, [][]any{{"INCR", "count"}}); !errors.Is(err, ErrLost) {
+			t.Error(err)
+		}
+	})
+}

@@ -26,6 +26,9 @@ const maxShortLease = 30 * time.Second
 // isUrgent reports whether a hold depends on this kind. It then goes first if connections are scarce.
 func (k kind) isUrgent() bool { return k <= release }
 
+// keepsLock reports whether this kind gets or extends a hold.
+func (k kind) keepsLock() bool { return k == acquisition || k == extension || k == longExtension }
+
 func (k kind) isGuarded() bool { return k == guardedWrite || k == guardedRead }
 
 // isRepeated reports whether a journey sends a copy after silence. An extender makes its own further tries.

@@ -115,11 +115,12 @@ func (r *request) probeConnections(ctx context.Context, token int64) error {
 		"use the option Dialer instead of a DialHook, and DB instead of SELECT", errUnseen, r.keys[0])
 }
 
-// isLive asks whether a token is live. An ACL can deny LOCK.FENCE, and a cluster client can send it to a replica. An
-// extension that is too short to change the lease then takes its place.
+// isLive asks whether a token is live. An ACL can deny LOCK.FENCE, and a cluster client can send it to a replica. A
+// hook or a proxy may not know it. An extension that is too short to change the lease then takes its place.
 func (r *request) isLive(ctx context.Context, token int64, ask func(context.Context, []any) result) lockReply {
 	answer := ask(ctx, []any{"LOCK.FENCE", r.keys[0], token})
-	if code(answer.err) == "NOPERM" || code(answer.err) == "READONLY" {
+	isUnknown := answer.value == int64(0) || redis.HasErrorPrefix(answer.err, "unknown command")
+	if isUnknown || code(answer.err) == "NOPERM" || code(answer.err) == "READONLY" {
 		answer = ask(ctx, r.words("EXTEND", []any{r.owner.name, 1, "TOKEN", token}, ""))
 	}
 	number, err := answer.number()

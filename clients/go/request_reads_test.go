@@ -107,24 +107,44 @@ func TestHooksSeeEachReadWithTheContextOfTheCaller(t *testing.T) {
 				Val() any
 				SetVal(any)
 			})
-			reply.SetVal(fmt.Sprint(reply.Val(), " by ", words[2]))
+			reply.SetVal(fmt.Sprint(reply.Val(), " by the hook"))
 			return err
 		}))
 		ctx := context.WithValue(t.Context(), traceKey{}, "caller")
 		reads := [][]any{{"GET", "{k}count"}, {"STRLEN", "{k}count"}}
-		expectRead(t, ctx, closing(t, redislock.New(client)), reads, "value by OWNER", "5 by OWNER")
+		expectRead(t, ctx, closing(t, redislock.New(client)), reads, "value by the hook", "5 by the hook")
 	}
 }
 
-func TestAReadThatAHookHoldsBackIsSentWithTheToken(t *testing.T) {
+func TestAReadThatAHookChangesIsSentAgain(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	check(t, s.MSet(t.Context(), "count", "wrong", "app:count", "value").Err())
+	prefix := func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		cmd.Args()[4] = "app:count"
+		return next(ctx, cmd)
+	}
+	expectRead(t, t.Context(), newUpdater(t, s, commandHook{name: "lock.guard", send: prefix}).locks, getCount, "value")
+}
+
+// A hook that limits the commands under way would otherwise wait for itself.
+func TestHooksSeeAReadOnceAndAfterItsRequest(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	check(t, s.Set(t.Context(), "count", "value", 0).Err())
-	u := newUpdater(t, s, commandHook{name: "lock.guard", send: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-		if cmd.Args()[2] == "OWNER" {
-			return nil
+	check(t, s.Do(t.Context(), "LOCK.ACQUIRE", "{k}", "holder", 100).Err())
+	var requests, guards atomic.Int64
+	u := newUpdater(t, s, processHook(func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if cmd.Name() == "lock.acquire" {
+			requests.Add(1)
+			defer requests.Add(-1)
+		} else if cmd.Name() == "lock.guard" && guards.Add(1)+requests.Load() > 1 {
+			t.Error(cmd, " comes again, or inside its request")
 		}
 		return next(ctx, cmd)
-	}})
+	}))
 	expectRead(t, t.Context(), u.locks, getCount, "value")
+	if guards.Load() != 1 {
+		t.Error(guards.Load(), " guards")
+	}
 }

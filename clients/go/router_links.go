@@ -49,7 +49,11 @@ func (ro *router) linkFor(key string) (*link, error) {
 	if k := ro.links[linkName{client: client}]; k != nil {
 		return k, nil
 	}
-	return ro.addLink(linkName{client: client}, client), nil
+	k := ro.addLink(linkName{client: client}, client)
+	if _, isOwn := ro.redis.(*failover); !isOwn {
+		k.parent = newParent(client)
+	}
+	return k, nil
 }
 
 // linkAt returns the link to the address in a redirection, which the master of the link from has sent.

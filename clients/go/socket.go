@@ -2,6 +2,8 @@ package redislock
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -95,7 +97,7 @@ func ownOptions(client *redis.Client) *redis.Options {
 }
 
 // dialOnce keeps go-redis from replacing a connection, because a command would wait for the new one. The replacement is
-// a closed connection, because go-redis would log an error of the Dialer.
+// a dead connection, because go-redis would log an error of the Dialer.
 func dialOnce(dial redis.DialHook) redis.DialHook {
 	var dialed atomic.Bool
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -103,11 +105,15 @@ func dialOnce(dial redis.DialHook) redis.DialHook {
 		if !hasDialed {
 			return dial(ctx, network, address)
 		}
-		return closedConn()
+		conn, _ := net.Pipe()
+		return deadConn{conn}, nil
 	}
 }
 
-func closedConn() (net.Conn, error) {
-	conn, _ := net.Pipe()
-	return conn, conn.Close()
-}
+// errNoReplacement proves that go-redis has not written a command to the real connection.
+var errNoReplacement = fmt.Errorf("redislock: go-redis has given up a connection: %w", io.ErrClosedPipe)
+
+type deadConn struct{ net.Conn }
+
+func (deadConn) Read([]byte) (int, error)  { return 0, errNoReplacement }
+func (deadConn) Write([]byte) (int, error) { return 0, errNoReplacement }

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/redis/go-redis/v9"
+	"slices"
 )
 
 var (
@@ -42,7 +41,7 @@ func (c *Client) Update(
 	ctx context.Context, key string, reads [][]any,
 	change func(ctx context.Context, read []any) (writes [][]any, err error), options ...UpdateOption,
 ) ([]any, error) {
-	u := &update{client: c, key: key, reads: reads, change: change}
+	u := &update{client: c, key: key, reads: slices.Clone(reads), change: change}
 	for _, option := range options {
 		option.addTo(u)
 	}
@@ -53,11 +52,11 @@ func (c *Client) Update(
 	err := c.Do(ctx, key, func(work context.Context, _ int64) (err error) {
 		replies, err = u.run(ctx, innermost(work))
 		return err
-	}, append(u.lockOptions, func(s *settings) { s.reads = reads })...)
+	}, append(u.lockOptions, func(s *settings) { s.reads = u.reads })...)
 	return replies, err
 }
 
-// check finds the mistakes in the arguments, before anything is sent.
+// check finds the mistakes in the arguments, before anything is sent. It replaces each read with a copy.
 func (u *update) check() error {
 	if len(newSettings(u.key, u.client.defaults, u.lockOptions).keys) > 1 {
 		return errSeveralKeys
@@ -66,9 +65,11 @@ func (u *update) check() error {
 		if err := checkWords(command); err != nil {
 			return err
 		}
-		if _, err := freeze(command); err != nil {
+		frozen, err := freeze(command)
+		if err != nil {
 			return err
 		}
+		u.reads[index] = frozen
 		if !isRead(command) {
 			return fmt.Errorf("redislock: read %d of Update is no command that only reads", index+1)
 		}
@@ -94,16 +95,17 @@ func (u *update) run(ctx context.Context, l *lease) ([]any, error) {
 
 // read returns the replies of the reads. They have come with the grant, unless one has failed or is missing.
 func (u *update) read(l *lease) ([]any, error) {
-	if l.grant.read != nil {
-		return l.grant.read, nil
-	}
 	replies := make([]any, len(u.reads))
 	for index, command := range u.reads {
-		reply, err := u.client.Guard(l.work, u.key, l.grant.number, command...).Result()
-		if err != nil && err != redis.Nil {
+		g := &guarded{client: u.client, verb: "LOCK.GUARD", key: u.key, token: l.grant.number, words: command}
+		if l.grant.read != nil {
+			g.prefetch = &prefetch{g.allWords(), l.grant.read[index]}
+		}
+		cmd, err := g.run(l.work)
+		if err != nil {
 			return nil, err
 		}
-		replies[index] = reply
+		replies[index] = cmd.Val()
 	}
 	return replies, nil
 }
