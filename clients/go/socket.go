@@ -2,8 +2,7 @@ package redislock
 
 import (
 	"context"
-	"fmt"
-	"io"
+	"errors"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -111,7 +110,7 @@ func dialOnce(dial redis.DialHook) redis.DialHook {
 }
 
 // errNoReplacement proves that go-redis has not written a command to the real connection.
-var errNoReplacement = fmt.Errorf("redislock: go-redis has given up a connection: %w", io.ErrClosedPipe)
+var errNoReplacement = errors.New("redislock: go-redis has given up a connection")
 
 type deadConn struct{ net.Conn }
 
