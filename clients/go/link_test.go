@@ -230,17 +230,21 @@ func TestUnusedConnectionsClose(t *testing.T) {
 // go-redis closes a connection after READONLY, and the pace of openings is no faster than that of failing extensions.
 func TestFailingExtensionsLeaveConnectionsToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var isRefusing atomic.Bool
 		locks := fakeLocks(t, &fakeServer{before: func(words []string) error {
-			if words[0] == "LOCK.EXTEND" && isRefusing.Load() {
-				return memoryRefusal("READONLY no extensions")
+			if words[0] == "LOCK.EXTEND" || words[0] == "LOCK.GUARD" {
+				return memoryRefusal("READONLY no writes")
 			}
 			return nil
 		}})
 		for number := range 40 {
-			go locks.Do(t.Context(), fmt.Sprint("held", number), sleepFor(time.Minute))
+			key := fmt.Sprint("held", number)
+			go locks.Do(t.Context(), key, func(ctx context.Context, token int64) error {
+				for ctx.Err() == nil { // These tries use up the burst of openings.
+					_ = locks.Guard(ctx, key, token, "GET", "count")
+				}
+				return nil
+			})
 		}
-		isRefusing.Store(true)
 		time.Sleep(20 * time.Second)
 		for range 5 {
 			begun := time.Now()
