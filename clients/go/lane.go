@@ -271,7 +271,7 @@ func (l *lane) putBack() {
 // handOut ends the parcels of the batch, and draws the conclusions from their replies.
 func (l *lane) handOut() {
 	k, line, heardAt := l.link, l.line, l.heardAt()
-	isBroken, isNoMaster := false, false
+	isBroken, isNoMaster, hasGoodReply := false, false, false
 	for _, p := range l.batch {
 		results := make([]result, len(p.commands))
 		for index := range results {
@@ -279,11 +279,11 @@ func (l *lane) handOut() {
 		}
 		err := results[0].err
 		if err == nil || err == redis.Nil {
-			line.recordGoodReply(heardAt)
+			hasGoodReply = true
 		} else if !isRefusal(err) {
 			isBroken = true
 		} else if !isOutage(err) {
-			line.recordGoodReply(heardAt)
+			hasGoodReply = true
 		} else if suggestsFailover(err) {
 			isNoMaster = true
 			if code(err) == "NOREPLICAS" { // Such a master still answers the requests for taken locks.
@@ -297,6 +297,9 @@ func (l *lane) handOut() {
 			p.finish(results)
 		}
 	}
+	if hasGoodReply && heardAt > line.outageEnd { // A later reply of the batch can have shown the outage.
+		line.moved = heardAt
+	}
 	if isBroken {
 		l.isOutdated = true
 		k.checkIdle(k.router.now())
@@ -306,11 +309,5 @@ func (l *lane) handOut() {
 	line.resize(len(l.batch), time.Duration(instant(l.socket.firstRead.Load())-l.begunAt), time.Duration(heardAt-l.begunAt))
 	if isNoMaster { // The address may now lead to another server. Many replies report the same trouble.
 		k.outdate(heardAt.add(-backOff))
-	}
-}
-
-func (n *line) recordGoodReply(at instant) {
-	if at > n.outageEnd {
-		n.moved = at
 	}
 }
