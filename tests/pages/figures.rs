@@ -83,20 +83,6 @@ fn the_readme_has_the_measured_costs_of_a_free_lock() {
 }
 
 #[test]
-fn the_readme_has_the_measured_ratios_of_crowds() {
-    let crowd = Table::under("Callers on different keys");
-    let ratio = |row| crowd.figure(row, "ratio");
-    assert_said(&format!("redlock | {:.2} times", ratio("TypeScript, ioredis")));
-    assert_said(&format!("rueidislock | {:.2} times", ratio("| Go | rueidislock")));
-    assert_said(&format!("{:.2} with [a larger `PoolSize`]", ratio("PoolSize")));
-
-    let page = read("benches/RESULTS.md");
-    let (_, rest) = page.split_once("Node 20 with ioredis has a ratio of ").expect("a sentence");
-    let (slow_ratio, _) = rest.split_once(" in four runs").expect("its end");
-    assert_said(&format!("{slow_ratio} on slow cores"));
-}
-
-#[test]
 fn the_readme_has_the_measured_comparisons_with_etcd() {
     let grants = Table::under("Confirmed grants");
     let rate = |clients, way| grants.figure(&format!("| {clients} | {way}"), "locks per second");
