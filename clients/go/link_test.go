@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // lockAll lets each caller take and release some locks of its own.
@@ -289,4 +291,37 @@ func TestARefusalAtTheEndOfAReplacedMastersTimeCounts(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A master that lacks replicas still answers the requests for taken locks. That must not prolong the waits behind them.
+func TestNoReplyOfABatchWithNoReplicasIsProgress(t *testing.T) {
+	for _, keys := range [][]string{{"taken", "taken"}, {"taken", "free"}, {"free", "taken"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &fakeServer{roundTrip: time.Millisecond, before: func(words []string) error {
+				if words[1] == "free" {
+					return memoryRefusal("NOREPLICAS too few replicas")
+				}
+				return redis.Nil
+			}}
+			locks := fakeLocks(t, s)
+			k, _ := locks.router.linkFor("k")
+			line := &k.lines[acquisition]
+			line.batchSize, k.crowdedAt = maxBatch, locks.router.now()
+			s.dial = func() error { // All requests are posted meanwhile.
+				time.Sleep(time.Millisecond)
+				return nil
+			}
+			for _, key := range keys {
+				go locks.Do(t.Context(), key, sleepFor(0), WithWait(0))
+				synctest.Wait()
+			}
+			time.Sleep(2 * time.Millisecond)
+			synctest.Wait()
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			if len(s.writes[0]) != len(keys) || (line.moved == 0) != slices.Contains(keys, "free") {
+				t.Error(s.writes, line.moved)
+			}
+		})
+	}
 }
