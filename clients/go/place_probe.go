@@ -121,7 +121,7 @@ func (r *request) isLive(ctx context.Context, token int64, ask func(context.Cont
 	answer := ask(ctx, []any{"LOCK.FENCE", r.keys[0], token})
 	isUnknown := answer.value == int64(0) || redis.HasErrorPrefix(answer.err, "unknown command")
 	if isUnknown || code(answer.err) == "NOPERM" || code(answer.err) == "READONLY" {
-		answer = ask(ctx, r.words("EXTEND", []any{r.owner.name, 1, "TOKEN", token}, ""))
+		answer = ask(ctx, r.words(extendVerb, []any{r.owner.name, 1, "TOKEN", token}, ""))
 	}
 	number, err := answer.number()
 	return lockReply{number: number, err: err}
