@@ -10,7 +10,8 @@ mod turns;
 
 use clap::{Parser, ValueEnum};
 use redis_lock_bench::Result;
-use redis_lock_client::{Client, redis};
+use redis_lock_client::Client;
+use redis_lock_client::redis::{self, IntoConnectionInfo, io::tcp::TcpSettings};
 use rslock::LockManager;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -72,6 +73,10 @@ fn main() -> Result<()> {
         }
         (Workload::Crowd, _) => crowd::serve(&runtime, &clients, &arguments),
         (Workload::Jobs, _) => {
+            // By default, a command waits until the one before is acknowledged. That halves the jobs.
+            let prompt = TcpSettings::default().set_nodelay(true);
+            let address = address.into_connection_info()?.set_tcp_settings(prompt);
+            let clients = Clients { peer: LockManager::new(vec![address.clone()]), ..clients };
             let library = redis::Client::open(address)?;
             // The default of half a second would end the worker on a busy machine.
             let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
