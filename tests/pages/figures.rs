@@ -23,10 +23,11 @@ impl Table {
         Self { columns, rows: lines.skip(1).map(str::to_owned).collect() }
     }
 
-    /// Returns the figures of one cell, such as `106 / 2215`.
+    /// Returns the figures of one cell, such as `106 / 2215` or `1.46 (1.20 to 1.65)`.
     fn figures(&self, row: &str, column: &str) -> Vec<f64> {
         let position = self.columns.iter().position(|name| name == column).expect(column);
         let cell = row.split('|').nth(position).expect("a cell");
+        let cell = cell.split_once('(').map_or(cell, |(median, _range)| median);
         cell.split('/').map(|figure| figure.trim().parse().expect(cell)).collect()
     }
 
@@ -54,7 +55,7 @@ fn assert_said(words: &str) {
 
 #[test]
 fn the_readme_has_the_measured_waits() {
-    let packages = Table::under("The packages");
+    let packages = Table::under("A busy lock");
     let (_, ours_ms) = packages.range("longest wait at 2 ms, ms", OURS);
     let (best_ms, worst_ms) = packages.range("longest wait at 2 ms, ms", PEER);
     assert_said(&format!("a longest wait of {:.1} s", ours_ms / 1e3));
@@ -69,17 +70,25 @@ fn the_readme_has_the_measured_costs_of_a_free_lock() {
     assert_said(&format!("({:.2} in a pipeline)", ratio("in a pipeline")));
     assert_said(&format!(", {:.1} times the memory", ratio("memory")));
     assert_said(&format!("({:.1} in a container)", ratio("names of a pod")));
+}
 
-    let packages = Table::under("A free lock");
-    let worst = |column: &str| {
-        let (_, when_empty) = packages.range(column, OURS);
-        let (_, with_a_get) = packages.range(&format!("with a GET: {column}"), OURS);
-        when_empty.max(with_a_get)
+#[test]
+fn the_readme_has_the_measured_ratios_of_the_packages() {
+    let span = |heading: &str, columns: &[&str]| {
+        let table = Table::under(heading);
+        let ranges = columns.iter().map(|column| table.range(column, OURS));
+        let (low, high) = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).expect("a column");
+        format!("{low:.1} to {high:.1}")
     };
-    let worst_ratio = worst("ratio of time");
-    let worst_gap_us = worst("gap, µs");
-    assert_said(&format!("up to {worst_ratio:.1} times as long"));
-    assert_said(&format!("or {worst_gap_us} µs more"));
+    assert_said(&format!(
+        "| {} times the jobs; {} on one key",
+        span("A job", &["ratio on different keys"]),
+        span("A job", &["ratio on one key"])
+    ));
+    let crowds = span("Callers on different keys", &["ratio on loopback", "ratio at 2 ms"]);
+    assert_said(&format!("many keys | the same | {crowds} times"));
+    let alone = span("A free lock", &["ratio", "with a GET: ratio"]);
+    assert_said(&format!("one caller | the same | {alone} times"));
 }
 
 #[test]
