@@ -3,10 +3,8 @@
 import asyncio
 import logging
 import socket
-import threading
 import time
 from collections.abc import AsyncGenerator, Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, closing, suppress
 from typing import Any
 from unittest.mock import AsyncMock, Mock
@@ -116,28 +114,6 @@ async def test_callers_of_a_busy_key_count_exactly(server: Server, kind: str) ->
     async with updater(kind, server.port) as update:
         await asyncio.gather(*(update(READS, increment) for _ in range(100)))
     assert server.call("GET", "n") == "100"
-
-
-def test_sixteen_threads_send_their_own_commands(setup: Single) -> None:
-    """A hand-over to a thread of the package costs a quarter of a job's CPU time."""
-    proxy = setup.proxy()
-    proxy.round_trip_s = 0.1  # The commands overlap, even on a busy machine.
-    senders: set[str] = set()
-
-    class Recording(redis.Connection):
-        def send_packed_command(self, command: Any, check_health: bool = True) -> None:
-            if b"LOCK." in command[0]:
-                senders.add(threading.current_thread().name)
-            super().send_packed_command(command, check_health)  # type: ignore[no-untyped-call]
-
-    def needs_no_help() -> bool:
-        senders.clear()
-        list(threads.map(lambda number: locks.update(f"k{number}", READS, increment), range(16)))
-        return "redislock" not in senders
-
-    pool = redis.ConnectionPool(connection_class=Recording, host=HOST, port=proxy.port)
-    with closing(Locks(redis.Redis(connection_pool=pool), ttl=LONG)) as locks, ThreadPoolExecutor(16) as threads:
-        eventually("enough connections are open", needs_no_help)
 
 
 @both_kinds

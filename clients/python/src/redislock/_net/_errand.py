@@ -36,13 +36,6 @@ class Errand:
         pool.submit(self, urgent=urgent)
 
     def __call__(self) -> None:
-        try:
-            self._router.errands.add(self)
-            self._send()
-        finally:
-            self._router.errands.discard(self)
-
-    def _send(self) -> None:
         first = self._make()
         if not first:
             return

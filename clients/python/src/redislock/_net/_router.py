@@ -18,7 +18,7 @@ from ._master import Master
 from ._sentinels import Sentinels
 from ._topology import Cluster, Topology
 
-CALLER_CONNECTIONS = 8  # for threads that send their own commands. They also get those of idle threads of a pool.
+MAX_CALLER_CONNECTIONS = 8  # for threads that send their own commands
 PROBE_PAUSE = 0.1  # between two repeats of any guards or commits, while their masters fail
 MAX_REDIRECTIONS = 5  # It counts all tries of a call, also those on other connections.
 
@@ -56,7 +56,6 @@ class Router:
         self._masters: dict[Address, Master] = {}
         # The calls that callers are sending. Unlike a count, an entry can be removed without knowing that it was added.
         self._callers: set[Call] = set()
-        self.errands: set[object] = set()  # those that the threads of the package are sending
 
     def master(self, address: Address) -> Master:
         master = self._masters.get(address)
@@ -103,8 +102,7 @@ class Router:
                 self._block(call, self.connector.errors)
             return
         address = self.topology.known(call.key)
-        idle_threads = max(0, MAX_THREADS - len(self.errands))
-        if address is None or len(self._callers) >= CALLER_CONNECTIONS + idle_threads:
+        if address is None or len(self._callers) >= MAX_CALLER_CONNECTIONS:
             return
         master = self.master(address)
         try:
