@@ -86,7 +86,7 @@ fn the_readme_has_the_measured_ratios_of_the_packages() {
         span("A job", &["ratio on one key"])
     ));
     let crowds = span("Callers on different keys", &["ratio on loopback", "ratio at 2 ms"]);
-    assert_said(&format!("many keys | the same | {crowds} times"));
+    assert_said(&format!("| many keys | the same | {crowds} times"));
     let alone = span("A free lock", &["ratio", "with a GET: ratio"]);
     assert_said(&format!("one caller | the same | {alone} times"));
 }
