@@ -54,10 +54,11 @@ type link struct {
 	paidUntil instant // Each opening moves this on by backOff.
 	openedAt  instant // when the last opening began
 	heardAt   instant // when a lane last got its replies
-	postedAt  instant // that of the last parcel
+	postedAt  instant // when the last parcel was posted
 	crowdedAt instant // when more than maxAlone parcels were last under way
 	isRetired bool
-	// An urgent batch has just cost a lane. Such batches would otherwise use up all openings, as long as they fail.
+	// The oldest batch goes next, because an urgent one has just lost its lane. Otherwise, urgent batches that keep
+	// failing would use up all openings.
 	isTurnOfOldest bool
 
 	watchdog *time.Timer
