@@ -9,15 +9,6 @@ use crate::guarded::{append, reads_only};
 use crate::lock::Lock;
 use redis::{Cmd, FromRedisValue, Value};
 
-/// What the wait for a lock leaves to its `update`.
-#[derive(Debug, Default)]
-pub(crate) struct Shortcuts {
-    /// The replies to the reads behind the request that has got the token. Empty unless all worked.
-    pub reads: Vec<Value>,
-    /// Whether the end of the hold needs nothing that only LOCK.RELEASE or LOCK.EXTEND can do.
-    pub may_release: bool,
-}
-
 impl Lock {
     /// Waits for the lock, runs `reads`, commits the writes that `function` returns, and releases
     /// the lock. That takes two round trips, where [`Lock::run`] needs at least four. The lock must
