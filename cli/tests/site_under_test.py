@@ -108,8 +108,9 @@ class Site:
     def json(self, arguments: str, status: int = 0) -> list[Any]:
         return [json.loads(line) for line in self.shell(f"redis-lock --json {arguments}", status).stdout.splitlines()]
 
-    def start(self, *command: str) -> Process:
-        process = Process(command, env=self.env, cwd=self.folder, start_new_session=True)
+    def start(self, *command: str, own_session: bool = True) -> Process:
+        """Linux can give each session an equal share of the CPU. So a crowd of sessions starves all other tests."""
+        process = Process(command, env=self.env, cwd=self.folder, start_new_session=own_session)
         self.running.append(process)
         return process
 

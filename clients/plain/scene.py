@@ -68,7 +68,7 @@ class Holder:
     def start(self, site: Site, port: int, settings: Settings) -> Process:
         language, worker = ("ruby", "worker.rb") if self.example == "ruby" else ("php", "worker.php")
         text = json.dumps({**asdict(settings), "example": self.example, "client": self.client, "port": port})
-        return site.start(program(self.suite, language), str(HERE / worker), text)
+        return site.start(program(self.suite, language), str(HERE / worker), text, own_session=False)
 
 
 def ruby_clients(suite: str) -> list[str]:
