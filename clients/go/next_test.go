@@ -65,14 +65,20 @@ func renameInAWrapper(ctx context.Context, cmd redis.Cmder, next redis.ProcessHo
 	return renameInPlace(ctx, wrapper{cmd, slices.Clone(cmd.Args())}, next)
 }
 
-// sayNext repeats the message for the first waiter of a key, who may have missed it while it subscribed.
-func (s *server) sayNext(t *testing.T, key string) {
-	for _, waiter := range s.lockInfo(t, key)["queue"].([]any) {
-		message := fmt.Sprint(waiter.(map[any]any)["owner"], "+next")
-		for _, channel := range s.PubSubChannels(t.Context(), "*:grants:*").Val() {
-			check(t, s.Publish(t.Context(), channel, message).Err())
+// sayNext repeats the message for the first waiter of each key, who may have missed it while it subscribed. The messages
+// travel together, so that the blocked requests overlap also on a busy machine.
+func (s *server) sayNext(t *testing.T, keys ...string) {
+	channels := s.PubSubChannels(t.Context(), "*:grants:*").Val()
+	messages := s.Pipeline()
+	for _, key := range keys {
+		for _, waiter := range s.lockInfo(t, key)["queue"].([]any) {
+			for _, channel := range channels {
+				messages.Publish(t.Context(), channel, fmt.Sprint(waiter.(map[any]any)["owner"], "+next"))
+			}
 		}
 	}
+	_, err := messages.Exec(t.Context())
+	check(t, err)
 }
 
 // waitAsNext lets a client wait for "{key}", which a hook turns into realKey on the server s. The waiter hears that it
@@ -202,10 +208,13 @@ func TestIdleBlockersMakeRoomForAnotherMaster(t *testing.T) {
 		inBackground(t.Context(), locks, key)
 	}
 	eventually(t, "all blockers lead to the first master", func() bool {
-		for _, key := range keys {
-			first.sayNext(t, key)
+		first.sayNext(t, keys...)
+		for range 20 { // The blocked requests follow the messages, and soon end.
+			if first.InfoMap(t.Context(), "clients").Item("Clients", "blocked_clients") == "8" {
+				return true
+			}
 		}
-		return first.InfoMap(t.Context(), "clients").Item("Clients", "blocked_clients") == "8"
+		return false
 	})
 	check(t, first.Del(t.Context(), keys...).Err())
 
