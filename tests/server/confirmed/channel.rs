@@ -38,7 +38,8 @@ fn fail_over(settings_of_all: &[&str], certificates: Option<&Path>) {
     for key in keys() {
         old.acquired(&key, "alice");
     }
-    old.assert_no_trace();
+    // The master reports the frozen replica after a second, which a busy machine can need until here.
+    old.assert_no_trace_but(&["a replica is late", "no replica stops commits"]);
     old.server.kill();
     new.server.signal("CONT");
     assert_eq!(new.admin.info("redislock_locks"), "0");
