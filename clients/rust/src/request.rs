@@ -1,11 +1,11 @@
 //! One request for a lock, from its first command until the server has forgotten it.
 
-use crate::guarded::append;
 use crate::hold::Hold;
 use crate::lock::Lock;
 use crate::memory_server::Holder;
 use crate::owner::Owner;
 use crate::validity::Loss;
+use crate::words::append;
 use redis::Cmd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -5,8 +5,9 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::guard::Guard;
-use crate::guarded::{append, reads_only};
+use crate::guarded::reads_only;
 use crate::lock::Lock;
+use crate::words::append;
 use redis::{Cmd, FromRedisValue, Value};
 
 impl Lock {
