@@ -38,7 +38,7 @@ fn fail_over(settings_of_all: &[&str], certificates: Option<&Path>) {
     for key in keys() {
         old.acquired(&key, "alice");
     }
-    // The master reports the frozen replica after a second, which a busy machine can need until here.
+    // The master logs the frozen replica after a second. A busy machine can take that long.
     old.assert_no_trace_but(&["a replica is late", "no replica stops commits"]);
     old.server.kill();
     new.server.signal("CONT");
