@@ -128,8 +128,7 @@ class Terminal:
         if service != "redis-server":
             return NO_SUCH_SERVICE
         if action in ("stop", "restart"):
-            self.server.process.terminate()
-            assert self.server.process.wait(SHELL_LIMIT_S) == 0
+            self.server.stop()
             assert "CRITICAL" not in (self.server.folder / "log").read_text()
         if action == "stop" or self.server.process.poll() is None:
             return 0

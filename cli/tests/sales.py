@@ -1,7 +1,7 @@
 """Commits of two writes, which show whether a restart or a failover has lost or torn one."""
 
 import redis
-from servers import PATIENCE_S, Server, eventually
+from servers import Server, eventually
 from setups import succeeds
 
 LEASE_MS = 600_000
@@ -36,8 +36,7 @@ def await_rewrite(server: Server) -> None:
 def restart(*servers: Server) -> None:
     """Shuts all servers down cleanly, and then starts them. Their clients keep their logins."""
     for server in servers:
-        server.process.terminate()
-        assert server.process.wait(PATIENCE_S) == 0
+        server.stop()
     for server in servers:
         client = server.client
         assert server.start()

@@ -7,7 +7,7 @@ from crashes import field
 from doctor_report import GOOD, faults, follow_advice, report, use_confirmed
 from previous_release import previous_module
 from sales import LEASE_MS, is_free
-from servers import PATIENCE_S, Server, eventually
+from servers import Server, eventually
 from setups import is_master, succeeds
 from site_under_test import Site, url
 from test_faults import PLAIN, Job
@@ -96,8 +96,7 @@ def test_a_master_without_its_witnesses(site: Site) -> None:
 
 def test_a_replica_that_has_left_its_master_and_is_promoted(site: Site) -> None:
     master, replica, _ = use_watched_pair(site)
-    replica.process.terminate()
-    assert replica.process.wait(PATIENCE_S) == 0
+    replica.stop()
     eventually("the master forgets it", lambda: field(master, "counted_replicas") == 0)
     master.kill()
     assert replica.start()

@@ -5,7 +5,7 @@ import shutil
 import pytest
 from doctor_report import CONFIRMED, GOOD, faults, mend, use_three
 from sales import LEASE_MS, sales, sell
-from servers import PATIENCE_S, eventually
+from servers import eventually
 from setups import succeeds
 from site_under_test import Site
 
@@ -30,9 +30,7 @@ def test_a_replica_that_lacks_a_committed_command(site: Site, files: str) -> Non
     assert {"WARN failed-writes", "WARN replication"} <= set(faults(site)), "neither hides the other"
 
     # These are the steps of docs/DOCTOR.md.
-    eventually("it may stop", lambda: replica.client.info()["aof_rewrite_in_progress"] == 0)
-    replica.process.terminate()
-    assert replica.process.wait(PATIENCE_S) == 0
+    replica.stop()
     file = replica.folder / "redis.conf"
     file.write_text(file.read_text().replace('rename-command INCR ""', ""))
     shutil.rmtree(replica.folder / "appendonlydir", ignore_errors=True)

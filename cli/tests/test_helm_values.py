@@ -59,21 +59,7 @@ class Release:
         self.master = new
 
     def stop(self, pod: Server) -> None:
-        """A replica refuses SIGTERM while it writes its first AOF. That can begin at any time, after a full sync."""
-        signals = 0
-
-        def has_stopped() -> bool:
-            nonlocal signals
-            if (pod.folder / "log").read_text().count("Writing initial AOF, can't exit") == signals:
-                if signals > 0:
-                    # The server logs its refusal first, and then forgets all signals. A reply comes after both.
-                    succeeds(pod, "PING")
-                pod.process.terminate()
-                signals += 1
-            return pod.process.poll() is not None
-
-        eventually("the pod stops", has_stopped)
-        assert pod.process.returncode == 0
+        pod.stop()
 
     def launch(self, pod: Server, *more_lines: str) -> None:
         lines = ["bind 127.0.0.1", f"port {pod.port}", *server_lines(self.chart), *more_lines]

@@ -115,8 +115,7 @@ def test_a_server_without_config_gets_its_backup(site: Site) -> None:
 def test_a_stopped_server_with_a_broken_manifest_starts_without_its_old_aof(site: Site) -> None:
     terminal = BackedUp(site)
     server = terminal.server
-    server.process.terminate()
-    server.process.wait()
+    server.stop()
     aof = server.folder / "appendonlydir"
     (aof / "appendonly.aof.manifest").write_text("broken\n")
     terminal.paste(RESTORE).expect_stop_at("systemctl start")

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -40,11 +39,7 @@ def knows_two_replicas(node: Server) -> bool:
 
 def stop(*servers: Server) -> None:
     for server in servers:
-        if not server.flags:
-            # A server ignores SIGTERM while it writes its first AOF.
-            eventually("the AOF is complete", partial(has_complete_aof, server))
-        server.process.terminate()
-        assert server.process.wait(PATIENCE_S) == 0
+        server.stop()
 
 
 def has_complete_aof(server: Server) -> bool:
