@@ -128,7 +128,8 @@ class Terminal:
         if service != "redis-server":
             return NO_SUCH_SERVICE
         if action in ("stop", "restart"):
-            self.server.stop()
+            self.server.process.terminate()  # Like systemd, this sends the signal only once.
+            assert self.server.process.wait(SHELL_LIMIT_S) == 0
             assert "CRITICAL" not in (self.server.folder / "log").read_text()
         if action == "stop" or self.server.process.poll() is None:
             return 0
