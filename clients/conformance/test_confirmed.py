@@ -1,5 +1,6 @@
 """Callers on different keys. With confirmed grants, a withheld reply holds up all commands on its connection."""
 
+import time
 from collections import defaultdict
 from itertools import pairwise
 
@@ -43,9 +44,14 @@ def test_extensions_do_not_wait_for_each_other(scene: Scene) -> None:
     owners = [scene.hold(key)["owner"] for key in scene.server.call("KEYS", "key:*")]
 
     def extend_together() -> bool:
-        for owner in owners:
-            scene.notify(owner)
-        return withholds_on_all_connections(scene)
+        scene.notify(*owners)
+        # The worker needs a moment to react, and the server then withholds each reply for a round trip.
+        end = time.monotonic() + ROUND_TRIP_S
+        while time.monotonic() < end:
+            if withholds_on_all_connections(scene):
+                return True
+            time.sleep(ROUND_TRIP_S / 10)
+        return False
 
     eventually("all extensions are withheld at the same time", extend_together)
 
