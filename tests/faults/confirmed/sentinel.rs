@@ -110,13 +110,19 @@ impl Watched {
         self.sentinels[campaign.random.usize(..SENTINELS)].client()
     }
 
-    /// Replaces the master `old` with `redis-lock failover`. Calls `once_paused` when the master has
-    /// stopped its writes.
+    /// Replaces the master `old` with `redis-lock failover`. Calls `once_paused` when the program has
+    /// stopped the master's writes. An earlier pause would alarm the sentinels during its checks.
     pub fn fail_over_as_planned(&self, old: usize, once_paused: impl FnOnce()) {
-        // The program ends this pause with its own.
-        self.hosts.order(old, "CLIENT PAUSE 60000 WRITE");
-        once_paused();
-        fail_over_as_planned(&self.sentinels);
+        let pauses = || {
+            let stats = self.hosts.info(old, "commandstats");
+            stats.lines().find(|it| it.starts_with("cmdstat_client|pause:")).map(str::to_owned)
+        };
+        let before = pauses();
+        std::thread::scope(|scope| {
+            let program = scope.spawn(|| fail_over_as_planned(&self.sentinels));
+            until("the program pauses the master", || program.is_finished() || pauses() != before);
+            once_paused();
+        });
     }
 
     /// Waits until a sentinel has replaced the master `old`, which has suffered `fault`.
