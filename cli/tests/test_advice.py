@@ -38,9 +38,6 @@ class Fragile:
             assert "redis.conf" in advice
             self.file.write_text(f"{self.file.read_text()}\n{line}\n")
 
-    def await_aof(self) -> None:
-        eventually("the AOF is complete", lambda: not self.server.client.info()["aof_rewrite_in_progress"])
-
     def expect_no_loss(self) -> None:
         self.restart()
         assert self.server.call("GET", "data") == "kept"
@@ -55,7 +52,7 @@ def fragile(site: Site, request: pytest.FixtureRequest) -> Fragile:
 def test_the_fixes_of_doctor_for_the_aof(site: Site, fragile: Fragile) -> None:
     fragile.server.call("CONFIG", "SET", "appendonly", "yes")
     advice = faults(site)["WARN saved"]["fix"]
-    fragile.await_aof()
+    fragile.server.await_aof()
     fragile.save(advice, "appendonly yes")
     assert "WARN saved" not in faults(site)
     fragile.expect_no_loss()

@@ -73,7 +73,8 @@ def pods_with_data(site: Site, chart: str = "valkey") -> Pods:
     release.await_grant("held")
     sell(release.master)
     eventually("both replicas have the data", lambda: all(it.call("GET", "sold") for it in release.pods))
-    eventually("all have an AOF", lambda: not any(it.client.info()["aof_rewrite_in_progress"] for it in release.pods))
+    for pod in release.pods:
+        pod.await_aof()
     return pods
 
 

@@ -42,11 +42,6 @@ def stop(*servers: Server) -> None:
         server.stop()
 
 
-def has_complete_aof(server: Server) -> bool:
-    info = server.client.info("persistence")
-    return not info["aof_rewrite_in_progress"] and not info["aof_rewrite_scheduled"]
-
-
 @contextmanager
 def cut_off(replica: Server) -> Iterator[None]:
     login = replica.client.config_get("masterauth")["masterauth"]
@@ -121,7 +116,7 @@ def test_a_master_that_stops_first_gives_all_commits_to_a_slow_replica(site: Sit
     group = Group(site, "appendonly yes")
     slow = group.replicas[0]
     stop(group.sentinel)
-    eventually("the AOF is complete", lambda: has_complete_aof(slow))
+    slow.await_aof()
     # A grant behind the large value could be confirmed too late.
     eventually("a grant", lambda: succeeds(group.old, "LOCK.ACQUIRE", "sale", "alice", LEASE_MS))
     slow.freeze()

@@ -180,16 +180,12 @@ def prepare_restart(scene: Scene) -> Callable[[], None]:
     server = scene.server
     server.call("CONFIG", "SET", "appendfsync", "always", "appendonly", "yes")
 
-    def has_aof() -> bool:
-        persistence = server.client.info("persistence")
-        return not (persistence["aof_rewrite_in_progress"] or persistence["aof_rewrite_scheduled"])
-
     def restart() -> None:
         server.kill()
         time.sleep(QUICK_RESTART_S if isinstance(scene.setup, Production) else OUTAGE_S)
         assert server.start("--appendonly", "yes", "--appendfsync", "always")
 
-    eventually("the AOF is complete", has_aof)
+    server.await_aof()
     return restart
 
 
