@@ -119,7 +119,8 @@ impl Guard {
         if has_run && releases {
             self.skip_release();
         }
-        // The commit may have ended the hold, so a loss says nothing. A failure is logged.
+        // The release finds no lock if the commit has released it. That is no error for the caller.
+        // Other failures go to the log.
         let _ = self.release().await;
         Ok(result?)
     }
